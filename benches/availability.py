@@ -44,6 +44,7 @@ key = "tls/node-{id}.key"
 peer_ca = "tls/ca.pem"
 [execution]
 process_allow = ["/usr/bin/bash", "/bin/bash"]
+sandbox = false
 """
 
 

@@ -106,6 +106,10 @@ class Deployment:
         for name in ["jwt.key", "master.key"]:
             (self.work / "keys" / name).write_text(secrets.token_hex(32))
             (self.work / "keys" / name).chmod(0o440)
+        # The secret escapement-tls, whose files are mounted beside the configuration.
+        self.run(["cluster", "certificates", "--config", str(self.work / "cluster.toml")])
+        for file in [self.work / "tls/ca.pem", *self.work.glob("tls/node-*")]:
+            file.rename(self.work / file.name)
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -222,6 +226,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as work:
         deployment = Deployment(Path(sys.argv[1]).resolve(), Path(work))
         check_egress_ranges(deployment)
+        tls = deployment.settings["tls"]
+        require("peer_ca" in tls and not tls.get("peer_plain"), "the nodes accept peers without a certificate")
         with deployment.running():
             mint = ["token", "mint", "--key-file", f"{work}/keys/jwt.key", "--subject", "me", "--tenant", "acme"]
             admin = deployment.run([*mint, "--role", "admin"])

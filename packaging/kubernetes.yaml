@@ -2,6 +2,10 @@
 #   kubectl create secret generic escapement-keys \
 #     --from-literal=jwt.key="$(head -c 48 /dev/urandom | base64 -w 0)" --from-literal=master.key="$(head -c 48 /dev/urandom | base64 -w 0)"
 #   kubectl apply -f packaging/kubernetes.yaml
+# The pods wait for the certificates with which they authenticate each other. Keep tls/ca.key, to add nodes later:
+#   kubectl get configmap escapement --output jsonpath='{.data.cluster\.toml}' > cluster.toml
+#   escapement cluster certificates --config cluster.toml
+#   kubectl create secret generic escapement-tls $(printf -- '--from-file=%s ' tls/ca.pem tls/node-*)
 # A token for the command line:
 #   kubectl exec escapement-0 -- escapement token mint --key-file /etc/escapement/keys/jwt.key \
 #     --subject me --tenant acme --role admin --role cluster-admin --ttl 12h
@@ -57,9 +61,11 @@ data:
     [storage]
     master_key_file = "keys/master.key"
 
-    # Where the network between pods is shared, give the nodes certificates: docs/operations/security.md.
+    # From the secret escapement-tls. The API stays on HTTP, for an Ingress; to change that, see docs/operations/security.md.
     [tls]
-    insecure = true
+    peer_ca = "ca.pem"
+    peer_certificate = "node-{id}.pem"
+    peer_key = "node-{id}.key"
 ---
 # What clients call: any node that is ready.
 apiVersion: v1
@@ -176,6 +182,7 @@ spec:
               - secret:
                   name: escapement-keys
                   items: [{key: jwt.key, path: keys/jwt.key}, {key: master.key, path: keys/master.key}]
+              - secret: {name: escapement-tls}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

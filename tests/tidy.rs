@@ -270,6 +270,20 @@ fn formats_are_compared_only_through_capabilities() {
     assert_no_violations(&violations, "compares a format: use `Capability`");
 }
 
+/// The crates that respond to callers get the text of a `TaskName` or a `StoredError` only from the caller's scope.
+#[test]
+fn only_the_scope_reads_task_names_for_a_response() {
+    let responding = ["crates/service/", "crates/responses/", "crates/api/", "crates/dashboard/"];
+    let violations: Vec<String> = sources()
+        .into_iter()
+        .filter(|(name, _)| responding.iter().any(|folder| name.starts_with(folder)))
+        .filter(|(name, _)| !name.contains("tests") && name != "crates/service/src/access/scope.rs")
+        .filter(|(_, text)| text.contains(".unscoped") || text.contains("::unscoped"))
+        .map(|(name, _)| name)
+        .collect();
+    assert_no_violations(&violations, "reads a name without a caller: use `access/scope.rs`");
+}
+
 /// A second scanner would disagree with the first about what a reference is.
 #[test]
 fn only_one_module_looks_for_braces() {

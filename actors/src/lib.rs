@@ -18,6 +18,7 @@
 //! | `agent` | every host | the loop that exchanges heartbeats for attempts, and starts lent occurrences, between the ports `Cluster`, `Supervisors` and `Ledger` |
 //! | `projection` | every node | passes applied records to the event log, and folds them into executions and statistics in the store; also retention and repair |
 //! | `event_log`, `output` | every node | the files of the event log and of captured output. Neither depends on `projection` |
+//! | `pool` | every node and host | the threads for work that grows with a user's input. Tenants take turns there |
 //! | `persistence` | | the frames, encryption and damage reports that these three share |
 //! | `ports` | | the traits for all I/O: log, leader, clock, entropy, storage, files, artifacts, executors |
 //!
@@ -35,6 +36,7 @@ pub mod machine;
 pub mod output;
 pub mod persistence;
 pub mod pieces;
+pub mod pool;
 pub mod ports;
 pub mod projection;
 pub mod queue_watch;

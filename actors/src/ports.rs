@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use escapement_domain::command::Report;
+use escapement_domain::command::{AttemptResult, Report};
 use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::error_line::LineDigest;
 use escapement_domain::execution::failure::FailureClass;
@@ -384,6 +384,11 @@ pub trait History: Send + Sync + 'static {
 pub trait OutputStore: Send + Sync + 'static {
     /// Opens the output sink of one attempt.
     fn sink(&self, tenant: TenantId, execution: ExecutionId, attempt: u32) -> Arc<dyn OutputSink>;
+
+    /// Resolves once the output of these attempts would outlive this process. Returns `None` if there is nothing to write.
+    fn write_ahead(&self, _ended: &[AttemptResult]) -> Option<BoxFuture<'static, io::Result<()>>> {
+        None
+    }
 }
 
 /// Observes the actors, for metrics. Called on the actors' thread, so it must be fast and must not call back.

@@ -342,6 +342,7 @@ pub(crate) fn call(behaviour: Behaviour) -> Action {
         body: behaviour.text(),
         completion: Completion::Response,
         junit: false,
+        secrets_in_artifacts: Vec::new(),
     })
 }
 

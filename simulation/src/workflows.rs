@@ -56,6 +56,7 @@ fn action(takes_ms: u64, fails_per_mille: u64) -> Action {
         body: Behaviour { takes_ms, fails_per_mille }.text(),
         completion: Completion::Response,
         junit: false,
+        secrets_in_artifacts: Vec::new(),
     })
 }
 

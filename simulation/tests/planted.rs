@@ -5,6 +5,7 @@
 //! finds it.
 
 mod absent_hosts;
+mod api_keys;
 mod batches;
 mod events;
 mod leases;

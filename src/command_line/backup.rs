@@ -42,7 +42,7 @@ Any node can serve a backup, and the cluster keeps running. Requires the role cl
 const VERIFY_EXAMPLES: &str = "Examples:
   escapement backup verify /backup/monday.escapement
 
-Needs no node. Verifies every checksum, every event against its hash and its predecessor, and the head of each tenant's hash chain against the state. The exit status is 1 if anything does not match.";
+Needs no node. Verifies every checksum, every event against its hash and its predecessor, and the head of each tenant's hash chain against the state. The exit status is 1 if anything does not match, or if the backup is encrypted and its master key is not given.";
 
 /// Commands on backups.
 #[derive(Debug, Subcommand)]
@@ -153,8 +153,9 @@ fn verify(path: &Path, master_key: Option<Vault>, screen: &mut Screen<'_>) -> Re
     let backup = match master_key {
         Some(vault) => backup.unlocked(&vault).map_err(unusable(path))?,
         None if backup.is_locked() => {
-            note(&format!("all checksums match; {ADVICE} to verify the encrypted events too"));
-            return show(backup.manifest(), json!({ "encrypted": true }), "", screen);
+            show(backup.manifest(), json!({ "encrypted": true }), "", screen)?;
+            let problem = "the backup was not verified: its checksums match, but its contents are encrypted";
+            return Err(Failure::stopped(problem).advise(ADVICE));
         }
         None => backup,
     };

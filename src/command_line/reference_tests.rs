@@ -63,9 +63,13 @@ fn every_standard_step_is_listed_with_its_inputs() {
         for (name, schema) in inputs {
             let word = |keyword: &str| schema[keyword].as_str().expect("a type and a description");
             let literal = if schema["literal"] == true { ", without values" } else { "" };
+            let credential = if schema["credential"] == true { ", a credential" } else { "" };
             let default = schema.get("default").map(|value| format!("`{value}`")).unwrap_or_default();
-            text +=
-                &format!("| `{name}` | {}{literal} | {} | {default} |\n", word("type"), word("description"));
+            text += &format!(
+                "| `{name}` | {}{literal}{credential} | {} | {default} |\n",
+                word("type"),
+                word("description")
+            );
         }
     }
     check("standard-steps.md", &text);

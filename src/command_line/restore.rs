@@ -44,6 +44,12 @@ const KEYS: [&str; 3] = ["data.key", "data.key.copy", MASTER_KEY];
 /// The master key file of `dev`.
 const MASTER_KEY: &str = "master.key";
 
+const API_KEY_KIND: &str = "api_key";
+const CONFIRM_ADVICE: &str = "These API keys are suspended, and their tasks go on. Once the cluster runs, run `escapement token confirm` \
+                              with an admin's token of each tenant, for example from `escapement token mint`:";
+const REVOKE_ADVICE: &str =
+    "These are valid in the new cluster. Revoke those again that were revoked after the backup:";
+
 pub(super) const EXAMPLES: &str = "Examples:
   escapement backup restore monday.escapement --data ./restored --master-key-file ./data/master.key
   escapement dev --data ./restored
@@ -56,7 +62,7 @@ pub(super) const EXAMPLES: &str = "Examples:
 
   escapement backup restore monday.escapement --data ./then --master-key-file ./data/master.key --until 2026-03-01T02:00:00Z
 
-Stop the old cluster first, or both will run the same tasks. The new cluster does not repeat what the old one ran: occurrences due between the backup (or --until) and now are recorded as missed. With --catch-up they are caught up according to each task's misfire policy. An unfinished execution is resumed if its task has at-least-once delivery, and ends as lost with at-most-once delivery. --until takes a time, or the sequence number of one tenant's event.";
+Stop the old cluster first, or both will run the same tasks. The new cluster does not repeat what the old one ran: occurrences due between the backup (or --until) and now are recorded as missed. With --catch-up they are caught up according to each task's misfire policy. An unfinished execution is resumed if its task has at-least-once delivery, and ends as lost with at-most-once delivery. API keys wait for `escapement token confirm`. --until takes a time, or the sequence number of one tenant's event.";
 
 /// What to restore, and where.
 #[derive(Debug, Args)]
@@ -206,7 +212,13 @@ impl RestoreCommand {
                      because a host that this backup does not know may still run an earlier attempt",
                 );
             }
-            rewound = Rewound { credentials: credentials_of(state), watermarks: watermarks_of(state) };
+            let suspends_keys = Capability::KeySuspensions.is_in(config.storage.format)
+                || state.supports(Capability::KeySuspensions);
+            rewound = Rewound {
+                credentials: credentials_of(state),
+                watermarks: watermarks_of(state),
+                suspends_keys,
+            };
             relocations(peers, &config.cluster, state)
         };
         let restoring = restore_with(backup, &options, target, extras, inspect, &mut show);
@@ -220,7 +232,7 @@ impl RestoreCommand {
     fn print_summary(
         &self,
         restored: &Restored,
-        Rewound { credentials, watermarks }: &Rewound,
+        Rewound { credentials, watermarks, suspends_keys }: &Rewound,
         node: &NodeConfig,
         screen: &mut Screen<'_>,
     ) -> Result<(), Failure> {
@@ -235,6 +247,7 @@ impl RestoreCommand {
                 "lost": restored.lost,
                 "open": restored.open,
                 "credentials": credentials,
+                "api_keys_suspended": suspends_keys,
                 "watermarks": watermarks,
             });
             return screen.line(&output.to_string());
@@ -254,13 +267,10 @@ impl RestoreCommand {
             ),
             None => format!("escapement dev --data {data}"),
         };
-        let mut table = Table::new(["TENANT", "KIND", "NAME"]);
-        for Credential { tenant, kind, name } in credentials {
-            table.row([tenant.to_string(), (*kind).to_owned(), name.to_string()]);
-        }
-        let advice =
-            "These are valid in the new cluster. Revoke those again that were revoked after the backup:";
-        let listed = if credentials.is_empty() { String::new() } else { format!("\n{advice}\n{table}") };
+        let (suspended, valid): (Vec<_>, Vec<_>) =
+            credentials.iter().partition(|credential| *suspends_keys && credential.kind == API_KEY_KIND);
+        let listed =
+            credentials_text(CONFIRM_ADVICE, &suspended) + credentials_text(REVOKE_ADVICE, &valid).as_str();
         screen.text(&format!("{sheet}{listed}{}\nStart it: {next}\n", watermarks_text(watermarks)))
     }
 }
@@ -270,6 +280,8 @@ impl RestoreCommand {
 struct Rewound {
     credentials: Vec<Credential>,
     watermarks: Vec<Watermark>,
+    /// False if the cluster is held at a format that cannot suspend API keys.
+    suspends_keys: bool,
 }
 
 /// A parameter that continues from the previous result.
@@ -291,7 +303,7 @@ fn watermarks_of(state: &Replica) -> Vec<Watermark> {
         for (name, parameter) in &definition.parameters {
             all.extend(parameter.previous_pointer().map(|pointer| Watermark {
                 tenant: state.tenant_name(task.tenant).cloned().unwrap_or_default(),
-                task: definition.name.clone(),
+                task: definition.name.unscoped().to_owned(),
                 parameter: name.clone(),
                 value: stored[pointer].clone(),
             }));
@@ -319,10 +331,18 @@ struct Credential {
     name: Arc<str>,
 }
 
+fn credentials_text(advice: &str, credentials: &[&Credential]) -> String {
+    let mut table = Table::new(["TENANT", "KIND", "NAME"]);
+    for Credential { tenant, kind, name } in credentials {
+        table.row([tenant.to_string(), (*kind).to_owned(), name.to_string()]);
+    }
+    if credentials.is_empty() { String::new() } else { format!("\n{advice}\n{table}") }
+}
+
 fn credentials_of(state: &Replica) -> Vec<Credential> {
     let mut all = Vec::new();
     for (number, tenant) in (0..).map(TenantId).zip(state.tenants()) {
-        let keys = state.security().api_keys_of(number).map(|(name, _)| ("api_key", name));
+        let keys = state.security().api_keys_of(number).map(|(name, _)| (API_KEY_KIND, name));
         let grants = state.security().grants_of(number).map(|(name, _)| ("grant", name));
         let agents = state
             .agents()

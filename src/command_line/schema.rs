@@ -137,7 +137,8 @@ fn add_scripts(definitions: &mut Value) {
         let owner = &mut definitions[owner];
         let alternatives: Value =
             [has_script.clone()].into_iter().chain(alternatives.split(' ').map(has)).collect();
-        let mut rules = vec![json!({ "oneOf": alternatives }), requires("with", "uses")];
+        let mut rules =
+            vec![json!({ "oneOf": alternatives }), requires("with", "uses"), requires("credentials", "uses")];
         rules.extend(owner["properties"].get("steps").map(|_| requires("finally", "steps")));
 
         for (field, schema) in [&process, &container].into_iter().filter_map(Value::as_object).flatten() {

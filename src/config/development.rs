@@ -55,6 +55,9 @@ impl Config {
         if execution.get("slots").is_none() {
             defaults.push(("EXECUTION__SLOTS", sections::default_slots(true).to_string()));
         }
+        if execution.get("sandbox").is_none() {
+            defaults.push(("EXECUTION__SANDBOX", "false".into()));
+        }
         if execution.get("egress_allow").is_none() {
             defaults.push(("EXECUTION__EGRESS_ALLOW", r#"["127.0.0.0/8", "::1"]"#.into()));
         }
@@ -128,6 +131,7 @@ mod tests {
         let config = config.expect("valid");
         assert!(allows_loopback(&config));
         assert_eq!(config.execution.programs.policy, ProcessPolicy::Any);
+        assert_eq!(config.execution.programs.files.sandbox, None);
         assert_eq!(config.email.expect("set").password_file, Some(directory.path().join("secret")));
         let data = std::env::current_dir().expect("a working directory").join("data");
         assert_eq!(config.keys, KeySource::KeyFile(data.join("jwt.key")));
@@ -136,8 +140,9 @@ mod tests {
 
     #[test]
     fn a_file_replaces_defaults_and_variables_override_it() {
-        let text = "[execution]\nslots = 3\negress_allow = []\nprocess_allow = []\n";
+        let text = "[execution]\nslots = 3\negress_allow = []\nprocess_allow = []\nsandbox = true\n";
         let config = load(text, &[]).0.expect("valid");
+        assert!(config.execution.programs.files.sandbox.is_some());
         assert!(!allows_loopback(&config));
         assert_eq!(config.execution.programs.policy, ProcessPolicy::Listed(Vec::new()));
         assert_eq!(config.execution.slots, 3);

@@ -175,7 +175,7 @@ impl ExecutionConfig {
         let ProcessRules { policy, users, .. } = &self.programs;
         let runs_some = matches!(policy, ProcessPolicy::Listed(listed) if !listed.is_empty());
         (runs_some && users.is_node()).then_some(
-            "every tenant's programs run as root and can read the node's keys and all tenants' data: list \
+            "every tenant's programs run as root, from which even a sandbox does not protect this machine: list \
              the users they may run as in execution.process_users",
         )
     }
@@ -318,6 +318,8 @@ impl Config {
                     .map(|key| PathBuf::from(key.to_string_lossy().replace("{id}", &node.id.0.to_string()))),
             );
         }
+        // `cluster certificates` leaves the authority's key there.
+        paths.extend(self.tls.peers.as_ref().map(|peers| peers.authorities.with_extension("key")));
         if let KeySource::KeyFile(path) | KeySource::KeySetFile(path) = &self.keys {
             paths.push(path.clone());
         }
@@ -334,7 +336,7 @@ impl Config {
     }
 
     /// Returns the configuration of a development node with id 1. Its keys are in `data`, and actions may
-    /// reach loopback and run any program, unless variables override that.
+    /// reach loopback and run any program without a sandbox, unless variables override that.
     ///
     /// # Errors
     /// [`ConfigError::Faulty`] if a variable is invalid.
@@ -350,7 +352,7 @@ impl Config {
              [[node]]\nid = 1\napi = \"{api}\"\npeer = \"{peer}\"\ndata = {}\n\
              [security]\njwt_key_file = {}\n\
              [storage]\nmaster_key_file = {}\n\
-             [execution]\nslots = {}\negress_allow = [\"127.0.0.0/8\", \"::1\"]\n",
+             [execution]\nslots = {}\nsandbox = false\negress_allow = [\"127.0.0.0/8\", \"::1\"]\n",
             quoted(data),
             quoted(&data.join("jwt.key")),
             quoted(&data.join("master.key")),
@@ -404,6 +406,7 @@ impl Config {
 /// [`ConfigError`], which displays one line per error.
 pub fn check(path: &Path) -> Result<String, ConfigError> {
     let mut config = Config::load(path)?;
+    config.check_peer_traffic(path)?;
     let of_machine = config.execution.programs.check_on_this_machine().map_err(|problem| {
         let problem = format!(
             "{problem}. This check judged the kernel of this machine; to check the file for another one, set \
@@ -427,7 +430,7 @@ pub fn check(path: &Path) -> Result<String, ConfigError> {
         config.cluster,
         nodes.join(", ")
     );
-    let exposed: Vec<String> = config.nodes.iter().flat_map(|node| config.exposed(node)).collect();
+    let exposed: Vec<String> = config.nodes.iter().filter_map(|node| config.exposed(node)).collect();
     // The file may exist only on the nodes.
     let has_key_set = matches!(&config.keys, KeySource::KeySetFile(file) if file.exists());
     let unusable = has_key_set.then(|| config.load_keys().err()).flatten();

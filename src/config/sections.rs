@@ -351,10 +351,10 @@ fn files(reader: &mut Reader<'_>, users: &ProcessUsers) -> FileRules {
     files.artifact_directories =
         reader.list("artifact_directories", "a list of absolute paths", FileRules::parse_path);
     let expected = "a table with the lists of absolute paths `read` and `write`, and the flag `network`, such as \
-                    { read = [\"/usr\", \"/etc\"], write = [\"/srv/jobs\"], network = false }; or `false`";
-    let sandbox = reader.given("sandbox", expected, |entry| {
+                    { read = [\"/usr\", \"/etc\"], write = [\"/srv/jobs\"], network = false }; or true or false";
+    files.sandbox = reader.optional("sandbox", Some(Sandbox::standard()), expected, |entry| {
         let Value::Table(entries) = &entry.value else {
-            return (entry.flag() == Some(false)).then_some(None);
+            return Some(entry.flag()?.then(Sandbox::standard));
         };
         let paths = |value: &Value| {
             value.texts()?.into_iter().map(|text| FileRules::parse_path(text).ok()).collect::<Option<_>>()
@@ -370,7 +370,6 @@ fn files(reader: &mut Reader<'_>, users: &ProcessUsers) -> FileRules {
         }
         Some(Some(sandbox))
     });
-    files.sandbox = sandbox.flatten();
 
     let users: Vec<ProgramUser> = users.all().cloned().collect();
     files.users_with_groups =

@@ -1,6 +1,6 @@
 //! Tests of valid files and of every configuration error.
 
-use escapement_executor::{ProcessUsers, ProgramUser};
+use escapement_executor::{ProcessUsers, ProgramUser, Sandbox};
 
 use super::*;
 
@@ -451,7 +451,7 @@ fn env_deny_is_empty_by_default_and_takes_names_and_prefixes() {
 }
 
 #[test]
-fn every_shipped_configuration_denies_the_same_variables() {
+fn every_shipped_configuration_is_safe_and_denies_the_same_variables() {
     let (_, manifest) =
         include_str!("../../packaging/kubernetes.yaml").split_once("cluster.toml: |").expect("a map");
     let denied = [
@@ -460,7 +460,12 @@ fn every_shipped_configuration_denies_the_same_variables() {
         include_str!("../../packaging/debian/cluster.toml"),
         manifest.split("\n---").next().expect("a document"),
     ]
-    .map(|text| parse(text, &[]).expect("valid").execution.programs.env_deny);
+    .map(|text| {
+        let config = parse(text, &[]).expect("valid");
+        config.check_peer_traffic(Path::new("")).expect("a node starts");
+        assert_eq!(config.execution.programs.files.sandbox, Some(Sandbox::standard()));
+        config.execution.programs.env_deny
+    });
     assert!(denied.iter().all(|list| *list == denied[0]), "{denied:?}");
     for name in ["LD_PRELOAD", "BASH_ENV", "BASH_FUNC_ls%%", "PYTHONPATH", "NODE_OPTIONS", "PERL5OPT"] {
         assert!(denied[0].check(name).is_err(), "{name}");

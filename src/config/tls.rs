@@ -10,7 +10,7 @@ use escapement_client::system;
 use escapement_security::{CertificateFiles, Identity, PeerTls, TlsError, expiry};
 
 use super::document::Section;
-use super::error::ConfigFieldErrors;
+use super::error::{ConfigError, ConfigFieldError, ConfigFieldErrors, Place};
 use super::sections::Reader;
 use super::{Config, NodeConfig};
 
@@ -24,8 +24,18 @@ pub struct TlsConfig {
     pub api: Option<CertificateFiles>,
     /// Settings for TLS between nodes, if it is used.
     pub peers: Option<PeerTlsConfig>,
-    /// Whether warnings about unencrypted addresses are suppressed.
-    pub is_silent: bool,
+    /// Whether peer traffic may leave this machine unencrypted, and an API without TLS gets no warning.
+    pub is_insecure: bool,
+}
+
+impl TlsConfig {
+    /// Why peers must be on this machine, if they must.
+    pub(crate) fn remote_peer_refusal(&self) -> Option<&'static str> {
+        (self.peers.is_none() && !self.is_insecure).then_some(
+            "without TLS, anyone on the network can read and forge the traffic between nodes. Set tls.peer_ca and the \
+             certificates, which `escapement cluster certificates` creates, or accept the risk with `insecure = true` in [tls]",
+        )
+    }
 }
 
 /// Settings for TLS between nodes.
@@ -47,7 +57,7 @@ pub(super) fn read(section: &Section, directory: &Path, errors: &mut ConfigField
     let own = (file("peer_certificate"), file("peer_key"));
     let authorities = file("peer_ca");
     let allows_plain = reader.flag("peer_plain", false);
-    let is_silent = reader.flag("insecure", false);
+    let is_insecure = reader.flag("insecure", false);
     let mut whole = |pair: (Option<PathBuf>, Option<PathBuf>), [certificate, key]: [&str; 2]| match pair {
         (Some(certificate), Some(key)) => Some(CertificateFiles { certificate, key }),
         (None, None) => None,
@@ -63,7 +73,7 @@ pub(super) fn read(section: &Section, directory: &Path, errors: &mut ConfigField
         }
         Some(PeerTlsConfig { files: files?, authorities, allows_plain })
     });
-    TlsConfig { api, peers, is_silent }
+    TlsConfig { api, peers, is_insecure }
 }
 
 fn report_missing<T>(
@@ -140,26 +150,70 @@ impl Config {
         Ok(tls)
     }
 
-    /// Warnings about addresses that are exposed without TLS.
+    /// Refuses a peer address that other machines can reach without TLS. A single node counts too, because its peer
+    /// port accepts requests. Loading a file does not check this, because `cluster certificates` must read it.
+    pub(crate) fn check_peer_traffic(&self, file: &Path) -> Result<(), ConfigError> {
+        let Some(refusal) = self.tls.remote_peer_refusal() else { return Ok(()) };
+        for node in &self.nodes {
+            let address = if !node.peer.is_loopback() {
+                node.peer.to_string()
+            } else if !node.listen.1.ip().is_loopback() {
+                node.listen.1.to_string()
+            } else {
+                continue;
+            };
+            let problem =
+                format!("the peer address {address} of node {} is not loopback: {refusal}", node.id);
+            let error =
+                ConfigFieldError { file: file.into(), place: Place::File, key: "tls".into(), problem };
+            return Err(ConfigError::Faulty(vec![error]));
+        }
+        Ok(())
+    }
+
+    /// The warning about an API that is exposed without TLS. It is no error, because a proxy may add TLS.
     #[must_use]
-    pub fn exposed(&self, node: &NodeConfig) -> Vec<String> {
-        let advice = "configure [tls], or set `insecure = true` there";
-        let mut found = Vec::new();
-        if self.tls.is_silent {
-            return found;
+    pub fn exposed(&self, node: &NodeConfig) -> Option<String> {
+        (self.tls.api.is_none() && !self.tls.is_insecure && !node.api.is_loopback()).then(|| {
+            format!(
+                "the API at {} does not speak TLS: tokens can be read in transit; set tls.certificate, or `insecure = true` in [tls]",
+                node.api
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(node: &str, tls: &str) -> Result<(), String> {
+        let text = format!(
+            "[cluster]\nname = 'a'\n[security]\njwt_key_file = 'k'\n[tls]\n{tls}\n\
+             [[node]]\nid = 1\napi = 'a.example:7070'\ndata = 'd'\n{node}"
+        );
+        let file = Path::new("cluster.toml");
+        let config = Config::parse(file, &text, []).expect("valid");
+        config.check_peer_traffic(file).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_peer_address_beyond_loopback_needs_tls_or_insecure() {
+        let api_only = "certificate = 'a.pem'\nkey = 'a.key'";
+        for node in [
+            "peer = 'a.example:7170'",
+            "peer = 'localhost:7170'\nlisten_peer = '0.0.0.0:7170'",
+            "peer = '[::1]:7170'\n[[node]]\nid = 2\napi = 'b.example:7070'\npeer = 'b.example:7170'\ndata = 'e'",
+        ] {
+            for tls in ["", api_only, "peer_plain = true"] {
+                assert!(
+                    check(node, tls).is_err_and(|error| error.contains("`insecure = true`")),
+                    "{node} {tls}"
+                );
+            }
+            assert_eq!(check(node, "insecure = true"), Ok(()));
+            assert_eq!(check(node, &format!("{api_only}\npeer_ca = 'ca.pem'")), Ok(()));
         }
-        if self.tls.api.is_none() && !node.api.is_loopback() {
-            let api = &node.api;
-            found.push(format!(
-                "the API at {api} does not speak TLS: tokens can be read in transit; {advice}"
-            ));
-        }
-        if self.tls.peers.is_none() && !node.peer.is_loopback() && self.nodes.len() > 1 {
-            found.push(format!(
-                "peer traffic to {} is unencrypted, so anyone on the network can read and forge it; {advice}",
-                node.peer
-            ));
-        }
-        found
+        assert_eq!(check("peer = '127.0.0.1:7170'", ""), Ok(()));
     }
 }

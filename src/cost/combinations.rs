@@ -231,7 +231,8 @@ impl Log {
     }
 
     fn create(&mut self, tenant: &str, id: usize, definition: &Definition) {
-        let definition = &Definition { name: format!("{} {id}", definition.name), ..definition.clone() };
+        let definition =
+            &Definition { name: format!("{} {id}", definition.name.unscoped()).into(), ..definition.clone() };
         let (task, rules, definition) =
             (TaskId(id as u128), Box::new(Rules::of(definition)), Sealed::definition(definition));
         let new = NewTask { task, rules, definition, created_at: NOW, next: None, paused: false };

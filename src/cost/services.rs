@@ -127,7 +127,7 @@ fn warnings_about_many_missing_secrets() {
         program.env.insert("A".repeat(value.len() - 16) + "_TOKEN", value.to_owned());
         let definition = Definition::new("a", Trigger::Manual, Action::Process(program));
         with_node(async |service, caller| {
-            assert!(!service.task_service().warnings(caller, &definition).is_empty())
+            assert!(!service.task_service().warnings(caller, &definition).await.is_empty())
         });
     });
 }

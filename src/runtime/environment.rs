@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
+use escapement_actors::pool::Pool;
 use escapement_actors::ports::{ArtifactStore, Clock, Entropy, Executor, Executors};
 use escapement_actors::projection::{Projections, Pruned};
 use escapement_domain::command::WorkerCapabilities;
@@ -138,6 +139,7 @@ pub(super) fn build_environment(
         rules,
         vault,
         messenger: Arc::new(messenger),
+        pool: Pool::Threads,
         observer: Arc::new(MetricsObserver::new(metrics.clone())),
         newest_format: config.storage.format,
         warnings: warnings(config, node_config),
@@ -174,7 +176,7 @@ pub(super) fn find_warnings(config: &Config, node_config: &NodeConfig) -> Vec<St
         .iter()
         .cloned()
         .chain(as_root.map(Into::into))
-        .chain(config.execution.programs.files.warnings())
+        .chain(config.execution.programs.warnings())
         .chain(config.exposed(node_config))
         .collect()
 }

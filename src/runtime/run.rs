@@ -151,6 +151,7 @@ pub(crate) fn run_dev(options: &DevOptions, file: Option<&Path>, demo: Option<De
 pub(crate) fn run_server(options: &ServerOptions) -> Result<(), RunError> {
     let mut config = Config::load(&options.config)?;
     let node = config.node(options.node)?.clone();
+    config.check_peer_traffic(&options.config)?;
     if config.master_key.is_none()
         && let Some(path) = master_key_of(&node.data)?
     {
@@ -159,6 +160,7 @@ pub(crate) fn run_server(options: &ServerOptions) -> Result<(), RunError> {
              storage.master_key_file on every node",
             path.display()
         ));
+        config.execution.programs.files.private.push(path.clone());
         config.master_key = Some(MasterKeySource::File(path));
     }
     let keys = config.load_keys()?;
@@ -504,6 +506,8 @@ async fn peers(
     let configured_addresses = config.nodes.iter().map(|node| (node.id.0, node.peer.to_string())).collect();
     let transport =
         listened.map_err(listen_error(node_config.listen.1))?.with_fallback_addresses(configured_addresses);
+    // The membership can have addresses that the file lacks, and `cluster add-node` can name any.
+    let transport = transport.with_remote_refusal(config.tls.remote_peer_refusal());
     let formation = if membership == Membership::Join { Formation::Join } else { together() };
     Ok((Arc::new(transport), formation))
 }

@@ -149,13 +149,13 @@ async function useDashboard(url, { token, ask }, expectedCookie) {
   await page.goto(url);
   await page.getByLabel("Token").fill(token);
   await page.getByRole("button", { name: "Sign in" }).click();
-  await page.getByText("Live:").waitFor();
+  await page.getByText("Live: this page changes by itself").waitFor();
   const { path, secure } = (await page.context().cookies()).find(({ name }) => name === "escapement");
   assert.deepEqual({ path, secure }, expectedCookie);
 
   await page.keyboard.type("gt");
   await page.waitForURL(`${url}/tasks`);
-  await page.getByText("Live:").waitFor();
+  await page.getByText("Live: this page changes by itself").waitFor();
   const name = `live-${Date.now()}`;
   const task = { name, trigger: { type: "manual" }, action: { type: "builtin", operation: "noop" } };
   await ask("/api/scheduled-tasks", { method: "POST", body: JSON.stringify(task) });

@@ -88,6 +88,35 @@ fn an_agent_returns_output_and_artifacts_and_keeps_no_secret_on_disk() {
 }
 
 #[test]
+fn an_artifact_with_a_secret_is_refused_on_an_agent_unless_the_task_declares_it() {
+    let (_cluster, api, _agents) = fleet(1);
+    api.send("PUT", "/api/secrets/pw", &[], Some(&json!({ "value": PASSWORD }).to_string())).expect(201);
+    let script = "printf one > a; printf %300000s \"$PW\" > b; printf %s \"$PIN\" > c; printf two > d";
+    let start = |name: &str, declared: Value| {
+        let mut task = on_web(name, script);
+        task["parameters"] = json!({ "pin": { "type": "string", "secret": true } });
+        task["action"]["env"] = json!({ "PW": "{{secrets.pw}}", "PIN": "{{parameters.pin}}" });
+        task["action"]["artifacts"] = json!(["a", "b", "c", "d"]);
+        task["action"]["secrets_in_artifacts"] = declared;
+        let path = format!("/api/scheduled-tasks/{}/run", api.create_id(&task));
+        text(&api.post(&path, &json!({ "parameters": { "pin": "made-up-pin" } })).expect(202), "id")
+    };
+    let download = |id: &str, path: &str| {
+        api.send("GET", &format!("/api/executions/{id}/artifacts/content?path={path}"), &[], None)
+    };
+
+    let id = start("leaks", json!([]));
+    let error = text(&await_status(&api, &id, "failed"), "error");
+    assert!(error.contains("`b`: it contains the secret `pw`"), "{error}");
+    assert_eq!(["a", "b", "c", "d"].map(|path| download(&id, path).status), [200, 404, 404, 200]);
+    assert_eq!(download(&id, "d").body, "two");
+
+    let id = start("declares", json!(["pw", "parameters.pin"]));
+    await_status(&api, &id, "succeeded");
+    assert_eq!(download(&id, "c").body, "made-up-pin");
+}
+
+#[test]
 fn agents_that_are_drained_by_label_take_work_again_when_the_drain_ends() {
     let (_cluster, api, _agents) = fleet(1);
     let cli = |line: &str| run_cli(&api, &Vec::from_iter(line.split(' ')), None).expect(0).out;

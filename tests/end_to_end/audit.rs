@@ -301,6 +301,10 @@ fn a_checkpoint_detects_rewritten_events() {
     run(&api, &task);
     let held = against(&kept.out).expect(0);
     assert!(held.err.contains("hash chains match the log"), "{}", held.err);
+    against(r#"{"tenants": []}"#).expect(1);
+    fs::write(&file, kept.out.replace("acme", "globex")).expect("written");
+    let of_others = ["audit", "verify", "--tenant", "acme", "--checkpoint", &file.display().to_string()];
+    assert!(run_cli(&api, &of_others, None).expect(1).err.contains("was not verified"));
     let hash = text(&kept.json()["tenants"][1], "hash");
     let forged = against(&kept.out.replace(&hash, &"0".repeat(64))).expect(1);
     assert!(

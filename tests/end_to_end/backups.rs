@@ -59,7 +59,8 @@ fn a_restored_cluster_resumes_from_the_backup_and_repeats_nothing() {
     let file = cluster.scratch_dir().join("one.backup").display().to_string();
     let taken_at = instant(&backup(&api, &file).expect(0).json(), "taken_at");
     assert!(backup(&api, &file).expect(1).err.contains("already"), "it is not overwritten");
-    escapement(&["backup", "verify", &file]).expect(0);
+    let master_key = cluster.scratch_dir().join("master.key").display().to_string();
+    escapement(&["backup", "verify", &file, "--master-key-file", &master_key]).expect(0);
     // The old cluster keeps firing. The restored one must not repeat those occurrences.
     until("three occurrences after the backup have run", || {
         let is_later = |execution: &&Value| instant(execution, "scheduled_at") > taken_at;
@@ -270,7 +271,7 @@ fn each_restore_raises_the_fencing_tokens_and_has_the_files_only_if_the_backup_d
         (text(step, "id"), printed.parse::<u64>().expect("a token"))
     };
     let earlier = [run_once(&api), run_once(&api)];
-    run_cli(&api, &["token", "create", "--name", "deploy", "--role", "viewer"], None).expect(0);
+    let key = run_cli(&api, &["token", "create", "--name", "deploy", "--role", "viewer"], None).expect(0).out;
     let [plain, whole] =
         ["plain", "whole"].map(|name| cluster.scratch_dir().join(name).display().to_string());
     backup(&api, &plain).expect(0);
@@ -281,6 +282,7 @@ fn each_restore_raises_the_fencing_tokens_and_has_the_files_only_if_the_backup_d
         let report = restore(&mut cluster, file, &[]);
         assert_eq!(report["credentials"], json!([{ "tenant": "acme", "kind": "api_key", "name": "deploy" }]));
         let api = cluster.api(1);
+        assert_key_waits_for_confirmation(&api, key.trim());
         for (id, token) in &earlier {
             let logs = run_cli(&api, &["execution", "logs", id], None).expect(0).out;
             let artifact =
@@ -299,4 +301,14 @@ fn each_restore_raises_the_fencing_tokens_and_has_the_files_only_if_the_backup_d
     assert!(has_files());
     run_cli(&cluster.api(1), &["tenant", "delete", "acme", "--yes"], None).expect(0);
     until("the deleted tenant's artifacts are removed", || !has_files());
+}
+
+fn assert_key_waits_for_confirmation(admin: &Api, key: &str) {
+    let unconfirmed = run_cli(admin, &["token", "confirm"], None).expect(1).err;
+    assert!(unconfirmed.contains("deploy") && unconfirmed.contains("--yes"), "{unconfirmed}");
+    let refusal = admin.with_token(key).send("GET", "/api/pools", &[], None).expect(401);
+    assert!(text(&refusal, "detail").contains("token confirm"), "{refusal}");
+
+    run_cli(admin, &["token", "confirm", "--yes"], None).expect(0);
+    admin.with_token(key).get("/api/pools");
 }

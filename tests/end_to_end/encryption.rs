@@ -85,7 +85,7 @@ fn no_node_file_or_backup_contains_user_data_in_plaintext() {
     );
     escapement(&["audit", "verify", "--data", &named, "--master-key-file", &key]).expect(0);
 
-    let checked = escapement(&["backup", "verify", &backup]).expect(0);
+    let checked = escapement(&["backup", "verify", &backup]).expect(1);
     assert!(checked.err.contains("--master-key-file"), "{}", checked.err);
     let verified = ["--output", "json", "backup", "verify", &backup, "--master-key-file", &key];
     assert_eq!(escapement(&verified).expect(0).json()["tasks"], 2);

@@ -137,9 +137,10 @@ fn the_events_give_the_same_ledger_as_the_node() {
     };
     assert!(!edited("", "").contains("differs"));
     assert!(edited(r#""actor":""#, r#""actor":"not "#).contains("line 1 of"));
-    assert!(
-        edited(r#""data":{"#, r#""data":{"by":"ada","#).contains("warning: the `data` of line 1 differs")
-    );
+    for (from, to) in [(r#""data":{"#, r#""data":{"by":"ada","#), (r#""log_index":"#, r#""log_index":1"#)] {
+        assert!(edited(from, to).contains("was not verified: line 1 differs"), "{to}");
+    }
+    assert!(edited(r#""tenant":"acme""#, r#""tenant":"globex""#).contains("line 2 of"));
 
     let mut lines: Vec<_> = export.lines().collect();
     lines.remove(1);
@@ -179,7 +180,7 @@ fn the_ledger_is_computed_from_the_state_that_replaces_pruned_events() {
 
     let online = run_cli(&api, &ledger(&["-o", "json"]), None).expect(0).json();
     assert_eq!(verdicts(&online), ["later pending"]);
-    let recomputed = run_cli(&api, &ledger(&["--recompute", "-o", "json"]), None).expect(0);
+    let recomputed = run_cli(&api, &ledger(&["--recompute", "-o", "json"]), None).expect(1);
     assert!(recomputed.err.contains("were pruned"), "{recomputed:?}");
     assert_eq!(without_time(recomputed.json()), without_time(online));
 }

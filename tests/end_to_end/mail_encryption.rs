@@ -1,4 +1,4 @@
-//! Mail uses TLS when the server offers it, and a password never travels in clear text unnoticed.
+//! Mail uses TLS when the server offers it, and a password travels in clear text only if the URL turns TLS off.
 
 use std::fs;
 
@@ -95,21 +95,14 @@ fn a_relay_without_a_password_may_have_a_self_signed_certificate() {
 }
 
 #[test]
-fn a_password_in_clear_text_is_reported_in_the_log_the_command_and_the_dashboard() {
+fn a_password_needs_starttls_unless_the_url_turns_tls_off() {
     let server = MailServer::start();
-    let development = node(&server, "smtp://ann@SERVER", false);
-    let warning = "password is sent in clear text";
-    let sent = send_test(&development).expect(0);
-    assert!(sent.err.contains(warning) && has(&server.clear_commands(), LOGIN), "{sent:?}");
-    let log = development.node.printed();
-    assert!(log.lines().any(|line| line.contains("WARN") && line.contains(warning)), "{log}");
+    let refused = send_test(&node(&server, "smtp://ann@SERVER", false)).expect(1);
+    assert!(refused.err.contains("?tls=off"), "{refused:?}");
+    assert!(!has(&server.clear_commands(), "AUTH") && server.mails().is_empty());
 
-    let api = development.api();
-    let cookie = format!("escapement={}", api.token.as_deref().expect("a token"));
-    let browse = |method: &str, path: &str| api.anonymous().send(method, path, &[("Cookie", &cookie)], None);
-    let tested = browse("POST", "/notifications/ops/test");
-    assert!(browse("GET", tested.header("Location").expect("a redirect")).body.contains(warning));
-    assert!(!browse("GET", "/notifications").body.contains(warning));
+    send_test(&node(&server, "smtp://ann@SERVER?tls=off", false)).expect(0);
+    assert!(has(&server.clear_commands(), LOGIN));
 }
 
 #[test]

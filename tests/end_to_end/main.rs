@@ -140,6 +140,7 @@ mod traces;
 mod triggers;
 mod trying;
 mod upgrades;
+mod uploads;
 mod user_text;
 mod using_the_log;
 mod worker_output;

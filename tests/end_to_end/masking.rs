@@ -12,9 +12,12 @@ use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{await_status, call, cancel, manual, run, script, with};
 use crate::harness::development::Development;
 use crate::harness::notice::is_installed;
+use crate::harness::program::run_cli;
 use crate::harness::raw_target::RawTarget;
 use crate::harness::target::Target;
 use crate::harness::wait::{eventually, until};
+use crate::owner_rights::key;
+use crate::test_results::deliver;
 
 const PASSWORD: &str = "made-up-password-77";
 /// Every encoder escapes some of it, and leaves the words `QZ…` between the escapes recognizable.
@@ -50,6 +53,25 @@ fn output(api: &Api, line: &str) -> Vec<String> {
     eventually("the output is stored", || {
         Some(lines(api, &execution).strip_suffix(&["END".to_owned()])?.to_vec())
     })
+}
+
+#[test]
+fn a_literal_password_is_masked_in_the_output_and_not_exported_to_a_viewer() {
+    let development = Development::start();
+    let api = development.api();
+    let mut task = script("dump", &manual(), r#"echo "$PGPASSWORD" --no-password --format custom"#);
+    task["action"]["env"] = json!({ "PGPASSWORD": PASSWORD });
+    let execution = run(&api, &api.create_id(&task));
+    until("the output is stored", || lines(&api, &execution) == ["*** --no-password --format custom"]);
+
+    let viewer = key(&api, "viewer", "viewer", json!({}));
+    let shown = run_cli(&viewer, &["task", "show", "dump"], None).expect(0).out;
+    assert!(shown.contains("masked as ***") && !shown.contains(PASSWORD), "{shown}");
+    for words in [&["export"][..], &["task", "edit", "dump"]] {
+        let refused = run_cli(&viewer, words, None).expect(1);
+        assert!(refused.out.is_empty() && refused.err.contains("literal credentials: dump"), "{refused:?}");
+    }
+    assert!(run_cli(&api, &["export"], None).expect(0).out.contains(PASSWORD));
 }
 
 #[test]
@@ -145,6 +167,31 @@ fn a_step_that_reads_a_masked_value_fails_and_names_it() {
     let step = |name: &str| all.iter().find(|it| it["step"] == name).expect("a step");
     assert_eq!(step("count")["status"], "succeeded");
     assert!(text(step("connect"), "error").starts_with("cannot read `steps.make.result.url`"), "{all:?}");
+}
+
+#[test]
+fn a_file_that_a_target_uploads_is_refused_if_it_has_an_undeclared_secret() {
+    let development = Development::start();
+    let target = Target::start();
+    let api = development.api();
+    put(&api, "pw", PASSWORD);
+    for (number, (declared, status)) in
+        [(json!([]), "failed"), (json!(["pw"]), "succeeded")].into_iter().enumerate()
+    {
+        let task = call(&format!("uploads-{number}"), &manual(), &target.url("/status/202"));
+        let mut task = with(task, json!({ "retry": 1 }));
+        let headers = json!({ "X-Key": "{{secrets.pw}}" });
+        let fields =
+            json!({ "completion": "callback", "headers": headers, "secrets_in_artifacts": declared });
+        task["action"] = with(task["action"].clone(), fields);
+        let id = run(&api, &api.create_id(&task));
+        let call = eventually("the target is called", || target.calls().get(number).cloned());
+
+        let attempt = json!({ "id": id, "lease_token": call.header("Escapement-Lease-Token") });
+        let ended = deliver(&api.anonymous(), &attempt, &[("artifact", "trace.har", PASSWORD)]).expect(200);
+        assert_eq!(ended["status"], status, "{ended}");
+        assert_eq!(items(&api.get(&format!("/api/executions/{id}/artifacts"))).len(), number);
+    }
 }
 
 #[test]

@@ -329,6 +329,25 @@ fn the_data_of_a_development_node_grow_into_a_cluster() {
 }
 
 #[test]
+fn without_tls_a_node_neither_calls_nor_listens_beyond_loopback() {
+    let mut cluster = Cluster::start(1);
+    let api = cluster.any();
+    let (address, peer) = cluster.join(2);
+    // It is not loopback, and would still lead to node 2.
+    let wildcard = peer.replace("127.0.0.1", "0.0.0.0");
+    let refused = run_cli(&api, &["cluster", "add-node", "2", "--api", &address, "--peer", &wildcard], None);
+    assert!(refused.expect(1).err.contains("`insecure = true`"));
+
+    let file = cluster.configuration().display().to_string();
+    for arguments in [&["server", "--config", &file, "--node", "2"][..], &["config", "check", &file]] {
+        let output =
+            command(arguments).env("ESCAPEMENT__NODE__2__LISTEN_PEER", &wildcard).output().expect("started");
+        assert_eq!(output.status.code(), Some(1));
+        assert!(String::from_utf8_lossy(&output.stderr).contains("`insecure = true`"), "{output:?}");
+    }
+}
+
+#[test]
 fn a_node_is_added_under_a_context_that_lacks_the_leader() {
     let mut cluster = Cluster::start(2);
     let api = cluster.api(cluster.follower());

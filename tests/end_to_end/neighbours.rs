@@ -1,5 +1,8 @@
 //! One tenant's largest inputs, beside another tenant's schedule. `.ci/long neighbours` runs this with an optimized build.
 
+mod computation;
+mod uploads;
+
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 

@@ -145,7 +145,7 @@ fn a_builtin_has_the_current_rights_of_its_api_key() {
     let audit = builtin("audit", "report", json!({ "compliance": true }));
     let task = key(&admin, "ci", "admin", json!({})).create_id(&audit);
     await_status(&admin, &run(&admin, &task), "succeeded");
-    admin.send("DELETE", "/api/api-keys/ci", &[], None).expect(204);
+    admin.send("DELETE", "/api/api-keys/ci?stop_tasks=true", &[], None).expect(204);
     key(&admin, "ci", "editor", json!({}));
     assert_fails(&admin, &run(&admin, &task), "audit.read");
 }
@@ -241,17 +241,30 @@ fn no_token_is_issued_for_a_disabled_owner_while_an_older_format_is_pinned() {
     let mut signed = call("signed", &manual(), &target.url("/ok"));
     signed["action"]["headers"] = json!({ "Authorization": "Bearer {{id_token:https://billing.example}}" });
     let task = key(&admin, "ci", "editor", json!({})).create_id(&signed);
-    admin.send("DELETE", "/api/api-keys/ci", &[], None).expect(204);
+    admin.send("DELETE", "/api/api-keys/ci?stop_tasks=true", &[], None).expect(204);
     assert_fails(&admin, &run(&admin, &task), "disabled or revoked");
     assert!(target.calls().is_empty());
 }
 
 #[test]
-fn disabling_a_user_names_the_api_keys_that_they_have_created() {
+fn the_commands_suspend_rotate_and_revoke_the_keys_of_a_disabled_user() {
     let development = Development::start();
     let admin = development.api();
-    key(&key(&admin, "ada", "admin", json!({})), "spare", "admin", json!({}));
+    let ada = key(&admin, "ada", "admin", json!({}));
+    let [spare, kept] = ["spare", "kept"].map(|name| key(&ada, name, "admin", json!({})));
+    let task = spare.create_id(&noop("nightly", &manual()));
+    let status = |api: &Api| api.send("GET", "/api/pools", &[], None).status;
 
-    let warnings = run_cli(&admin, &["user", "disable", "key:ada"], None).expect(0).err;
-    assert!(warnings.contains("token revoke spare") && !warnings.contains("token revoke ada"), "{warnings}");
+    let notes = run_cli(&admin, &["user", "disable", "key:ada", "--keep-key", "kept"], None).expect(0).err;
+    assert!(notes.contains("  spare\n") && !notes.contains("kept"), "{notes}");
+    assert_eq!([status(&spare), status(&kept)], [401, 200]);
+
+    let rotated = admin.with_token(run_cli(&admin, &["token", "rotate", "spare"], None).expect(0).out.trim());
+    assert_eq!([status(&spare), status(&rotated)], [401, 200]);
+
+    let refusal = run_cli(&admin, &["token", "revoke", "spare"], None).expect(1).err;
+    assert!(refusal.contains("nightly") && refusal.contains("--transfer-to"), "{refusal}");
+    run_cli(&admin, &["token", "revoke", "spare", "--transfer-to", "key:kept"], None).expect(0);
+    assert_eq!(status(&rotated), 401);
+    await_status(&admin, &run(&admin, &task), "succeeded");
 }

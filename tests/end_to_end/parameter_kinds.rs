@@ -178,6 +178,16 @@ fn a_caller_passes_an_artifact_or_its_own_file() {
         eventually("there is output", || output_lines(&api, &id)?.pop())
     });
     assert_eq!(Vec::from_iter(printed), ["given", "fetched"]);
+
+    // No start has checked who uploaded a file that is named in a plain value.
+    let plain = json!({ "orders": { "type": "object" } });
+    let call = json!({ "call": { "task": callee, "parameters": { "orders": "{{parameters.orders}}" } } });
+    let relay = api.create_id(&json!({ "name": "relay", "parameters": plain, "steps": { "pass": call } }));
+    let values = json!({ "parameters": { "orders": upload(&api, &callee, "private").expect(201) } });
+    let started = api.post(&format!("/api/scheduled-tasks/{relay}/run"), &values).expect(202);
+    await_status(&api, &text(&started, "id"), "failed");
+    let call = items(&api.get(&format!("/api/executions?task_id={callee}"))).remove(0);
+    assert!(text(&call, "error").contains("not uploaded for this run"), "{call}");
 }
 
 #[test]

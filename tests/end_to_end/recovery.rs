@@ -135,7 +135,7 @@ fn a_single_node_without_its_raft_log_is_rescued_from_its_event_log() {
     std::fs::rename(cluster.data(1), &damaged).expect("moved");
     escapement(&["backup", "create", &backup, "--data", &damaged]).expect(0);
     assert!(
-        !escapement(&["backup", "verify", &backup]).expect(0).out.contains("all hash chains"),
+        !escapement(&["backup", "verify", &backup]).expect(1).out.contains("all hash chains"),
         "it is encrypted"
     );
     escapement(&["backup", "restore", &backup, "--config", &configuration, "--node", "1"]).expect(0);

@@ -161,9 +161,9 @@ fn a_cluster_with_pruned_events_still_serves_and_adds_nodes() {
 
     let file = cluster.scratch_dir().join("one.backup").display().to_string();
     run_cli(&cluster.api(4), &["backup", "create", &file], None).expect(0);
-    escapement(&["backup", "verify", &file]).expect(0);
     let restored = cluster.scratch_dir().join("restored").display().to_string();
     let key = cluster.scratch_dir().join("master.key").display().to_string();
+    escapement(&["backup", "verify", &file, "--master-key-file", &key]).expect(0);
     escapement(&["backup", "restore", &file, "--data", &restored, "--master-key-file", &key]).expect(0);
     escapement(&["audit", "verify", "--data", &restored]).expect(0);
 

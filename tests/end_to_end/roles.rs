@@ -122,6 +122,8 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("PUT", "/api/secrets/{name}", "admin", 201, r#"{"value": "x"}"#),
     ("GET", "/api/api-keys", "admin", 200, ""),
     ("DELETE", "/api/api-keys/{name}", "admin", 404, ""),
+    ("POST", "/api/api-keys/{name}/rotate", "admin", 404, ""),
+    ("POST", "/api/confirmed-api-keys", "admin", 204, r#"{"names": []}"#),
     ("POST", "/api/api-keys", "admin", 201, r#"{"name": "ci", "roles": ["viewer"]}"#),
     ("GET", "/api/grants", "admin", 200, ""),
     ("DELETE", "/api/grants/{name}", "admin", 404, ""),

@@ -7,8 +7,10 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use serde_json::json;
 
 use crate::harness::api::Api;
+use crate::harness::cluster::{Cluster, Settings};
 use crate::harness::definitions::{execution, manual, run, script, unique, with};
 use crate::harness::development::Development;
+use crate::harness::program::run_cli;
 use crate::harness::target::Target;
 use crate::harness::wait::eventually;
 
@@ -29,6 +31,30 @@ fn succeeds(api: &Api, line: &str) -> bool {
             .filter(|status| *status == "succeeded" || *status == "failed")
     });
     status == "succeeded"
+}
+
+#[test]
+fn a_node_hides_its_keys_and_data_unless_its_sandbox_is_turned_off() {
+    let variables = vec![("ESCAPEMENT__EXECUTION__PROCESS_ALLOW", r#"["/bin/bash"]"#)];
+    let cluster = Cluster::start_with(1, Settings { variables, ..Settings::default() });
+    let api = cluster.any();
+    let root = cluster.scratch_dir().display();
+    let denied = [
+        format!("cat {root}/jwt.key"),
+        format!("cat {root}/cluster.toml"),
+        format!("ls {root}/data-1/events"),
+        format!("cat /proc/{}/root{root}/master.key", cluster.node(1).pid().as_raw_nonzero()),
+    ];
+    denied.iter().for_each(|line| assert!(succeeds(&api, line), "without a sandbox: {line}"));
+
+    let text = fs::read_to_string(cluster.configuration()).expect("readable");
+    fs::write(cluster.configuration(), text.replace("sandbox = false\n", "")).expect("written");
+    if format!("{:?}", run_cli(&api, &["config", "reload"], None).expect(0)).contains(UNSUPPORTED) {
+        assert!(std::env::var_os("CI").is_none(), "Landlock is required in CI");
+        return println!("skipped: this kernel has no Landlock");
+    }
+    assert!(succeeds(&api, "ls /usr/bin > $(mktemp)"));
+    denied.iter().for_each(|line| assert!(!succeeds(&api, line), "{line}"));
 }
 
 #[test]
@@ -88,7 +114,9 @@ fn a_node_whose_kernel_has_no_landlock_says_so_and_runs_no_program() {
     let refused = api.post("/api/scheduled-tasks", &script("job", &manual(), "true"));
     assert_eq!(refused.status, 422);
     assert!(
-        refused.body.contains(UNSUPPORTED) && !refused.body.contains("process_allow"),
+        refused.body.contains(UNSUPPORTED)
+            && refused.body.contains("sandbox = false")
+            && !refused.body.contains("process_allow"),
         "{}",
         refused.body
     );

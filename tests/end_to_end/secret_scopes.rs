@@ -78,7 +78,7 @@ fn a_stored_task_of_a_label_key_keeps_its_secret_until_that_gets_a_scope() {
     // The earlier release let label keys save such a task. Replacing its key produces the same state.
     let task = sending(&target);
     let id = key(&admin, "qa", "editor", json!({})).create_id(&task);
-    admin.send("DELETE", "/api/api-keys/qa", &[], None).expect(204);
+    admin.send("DELETE", "/api/api-keys/qa?stop_tasks=true", &[], None).expect(204);
     let admin = upgrade(&mut development);
     let team = key(&admin, "qa", "editor", qa());
     await_status(&team, &run(&team, &id), "succeeded");

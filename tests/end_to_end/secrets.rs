@@ -128,7 +128,7 @@ fn an_api_key_grants_its_roles_until_it_is_revoked() {
             .err
             .contains("already")
     );
-    run_cli(&api, &["token", "revoke", "ci"], None).expect(0);
+    run_cli(&api, &["token", "revoke", "ci", "--stop-tasks"], None).expect(0);
     key.send("GET", "/api/scheduled-tasks", &[], None).expect(401);
     assert_eq!(files_with(&development.scratch_dir(), created.out.trim()), [""; 0]);
 }

@@ -94,6 +94,10 @@ fn a_user_is_signed_in_with_the_roles_of_their_groups() {
         again.status == 200 && again.body.contains("<h1>Sign in</h1>"),
         "a code is valid only once: {again:?}"
     );
+
+    browser.send("POST", "/sign-out", &[("Cookie", &session)], None).expect(303);
+    browser.send("GET", "/tasks", &[("Cookie", &session)], None).expect(303);
+    ada.send("GET", "/api/queues", &[], None).expect(401);
 }
 
 #[test]

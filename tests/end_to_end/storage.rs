@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::harness::agent::output_lines;
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{
@@ -367,4 +368,21 @@ fn acknowledged_writes_survive_power_cuts_with_torn_writes() {
 fn find_id(item: &Value) -> String {
     let id = ["/id", "/task/id"].iter().find_map(|pointer| item.pointer(pointer)?.as_str());
     id.unwrap_or_else(|| panic!("an identifier in {item}")).to_owned()
+}
+
+#[test]
+fn a_node_that_is_killed_just_after_a_success_has_all_of_its_output() {
+    let mut cluster = Cluster::start(1);
+    let api = cluster.any();
+    let task = api.create_id(&script("talk", &manual(), "echo first; echo last"));
+    let ended = api.post(&format!("/api/scheduled-tasks/{task}/run?wait=30s"), &json!({})).json();
+    cluster.kill(1);
+    assert_eq!(ended["status"], "succeeded");
+
+    cluster.restart(1);
+    cluster.await_ready();
+    let api = cluster.any();
+    until("all output is there", || {
+        output_lines(&api, &text(&ended, "id")).is_some_and(|it| it == ["first", "last"])
+    });
 }

@@ -167,7 +167,10 @@ fn one_tenant_is_restored_from_a_backup_while_the_others_keep_their_changes() {
     tenant(&api, &["resume", "globex", "--keep-tasks-paused"]).expect(0);
 
     assert_eq!(items(&theirs.get("/api/scheduled-tasks/")).len(), 1);
-    assert_eq!(keys.map(|key| key.send("GET", "/api/scheduled-tasks", &[], None).status), [200, 401]);
+    let statuses = || keys.each_ref().map(|key| key.send("GET", "/api/scheduled-tasks", &[], None).status);
+    assert_eq!(statuses(), [401, 401]);
+    run_cli(&theirs, &["token", "confirm", "--yes"], None).expect(0);
+    assert_eq!(statuses(), [200, 401]);
     assert_eq!([status_of(&theirs, &task), status_of(&api, &ours)], ["paused", "active"]);
     await_status(&theirs, &run(&theirs, &task), "succeeded");
     assert_eq!(target.calls()[1].header("x-key"), "swordfish");

@@ -286,6 +286,8 @@ def upgrade(cluster: Cluster, binary: str, await_round: Callable[[str], None]) -
     released_formats = cluster.formats()
 
     cluster.binary = binary
+    # As the release notes say: the jobs write to the ledger, which the default sandbox of a node does not list.
+    os.environ["ESCAPEMENT__EXECUTION__SANDBOX"] = "false"
     for name in (AGENTS[0], "1", "2"):
         cluster.replace(name)
         await_round(f"`{name}` replaced")

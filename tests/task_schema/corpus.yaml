@@ -13,6 +13,7 @@ limits: {memory: 512MiB, output: 4096, cpu_time: 10s}
 user: backup
 directory: /srv
 artifacts: [dist]
+secrets_in_artifacts: [kubeconfig]
 junit: report.xml
 kill_grace: 5s
 

@@ -235,6 +235,19 @@ def mail(terminal: Terminal) -> None:
     finally:
         server.stop()
 
+    address = free_address()
+    plain = Controller(Mailbox(), "127.0.0.1", int(address.split(":")[1]), authenticator=authenticate,
+                       auth_required=True, auth_require_tls=False)
+    plain.start()
+    try:
+        for query in ("", "?tls=opportunistic"):
+            put_secret(terminal, "smtp", f"smtp://ann:p%40ss%20word@{address}{query}")
+            use(terminal, "mail", "… does not offer STARTTLS … failed …", **inputs)
+        put_secret(terminal, "smtp", f"smtp://ann:p%40ss%20word@{address}?tls=off")
+        use(terminal, "mail", **inputs)
+    finally:
+        plain.stop()
+
     (envelope,) = mailbox.envelopes
     assert envelope.rcpt_tos == ["jo@example.com", "al@example.com"]
     message = email.message_from_bytes(envelope.original_content or b"", policy=email.policy.default)

@@ -255,6 +255,12 @@ capabilities! {
     ListedIncidents = 26,
     /// A failed run that is no occurrence can be resolved.
     ResolvedRuns = 26,
+    /// Signing out of the dashboard ends the session.
+    SignOuts = 26,
+    /// The retry of a chain keeps all who have asked for its run.
+    KeptRequesters = 26,
+    /// API keys can be rotated, and are suspended with their user and after a restore or an import.
+    KeySuspensions = 26,
 }
 
 impl Capability {

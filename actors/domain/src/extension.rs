@@ -164,6 +164,9 @@ pub enum RejectionExtension {
     /// The step with this name cannot be skipped.
     #[error("cannot skip step `{0}`: {1}")]
     Unskippable(Arc<str>, crate::workflow::SkipRefusal, Since<26>),
+    /// The caller was disabled, revoked or suspended while its request was under way.
+    #[error("`{0}` has lost access in the meantime")]
+    LostAccess(Arc<str>, Since<26>),
 }
 
 /// Later variants of [`SkipReason`](crate::event::SkipReason).
@@ -381,6 +384,13 @@ pub struct ActionExtension {
     #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub millicpus: Option<u32>,
+    /// See [`Action::secrets_in_artifacts`](crate::task::action::Action::secrets_in_artifacts).
+    #[serde(with = "Since::<26>")]
+    pub secrets_in_artifacts: Vec<String>,
+    /// The inputs that its reusable step declares credentials, besides [those of a standard
+    /// step](crate::task::texts::standard_credentials).
+    #[serde(with = "Since::<26>")]
+    pub credentials: BTreeSet<String>,
 }
 
 /// Implements [`Sparse`] for a struct whose empty value has these fields.
@@ -432,6 +442,8 @@ sparse! {
         path: Vec::new(),
         checkout: None,
         millicpus: None,
+        secrets_in_artifacts: Vec::new(),
+        credentials: BTreeSet::new(),
     }
     BindingExtension {
         key: None,

@@ -78,6 +78,7 @@ pub mod response;
 pub mod run_values;
 pub mod schedule;
 pub mod security;
+pub mod session;
 pub mod shard;
 pub mod sparse_box;
 pub mod spelling;

@@ -90,6 +90,12 @@ pub const SECRET_BYTES_MAX: usize = 48 * 1024;
 pub const SECRET_OWNERS_MAX: usize = 64;
 /// API keys of one tenant.
 pub const API_KEYS_MAX: usize = 1_000;
+/// Replaced secrets of one API key that are still valid.
+pub const REPLACED_SECRETS_MAX: usize = 8;
+/// Unexpired sessions of one user whose sign-out is remembered individually.
+pub const ENDED_SESSIONS_MAX: usize = 64;
+/// Users of one tenant who have signed out of an unexpired session.
+pub const SIGNED_OUT_USERS_MAX: usize = 10_000;
 /// Revoked tokens of one tenant that have not expired.
 pub const REVOKED_TOKENS_MAX: usize = 10_000;
 /// Disabled users of one tenant, including its revoked API keys.

@@ -258,6 +258,12 @@ pub enum Defect {
     ForgottenValues,
     /// A corrected run keeps a skip whose cause is gone, and succeeds without that step.
     UnfinishedSuccess,
+    /// Disabling a user misses the API keys that their keys have created.
+    OverlookedKey,
+    /// The replaced secret of an API key stays valid after its overlap.
+    EndlessOverlap,
+    /// The user who retries a chain replaces those who have asked for it before.
+    ForgottenRequesters,
 }
 
 impl Defect {

@@ -348,7 +348,10 @@ pub enum Rejection {
         since: Since<11>,
     },
     /// The tenant has an API key of this name.
-    #[error("API key `{name}` already exists: revoke it first, or choose another name")]
+    #[error(
+        "API key `{name}` already exists: give it a new secret with `escapement token rotate {name}`, or choose \
+         another name"
+    )]
     ApiKeyExists {
         /// The name.
         name: Arc<str>,

@@ -212,7 +212,7 @@ impl RunValues {
             business_dates: None,
             lent_days: None,
             has_references: definition.has_run_references(),
-            task_name: definition.extension.offsets.as_ref().map(|_| definition.name.clone()),
+            task_name: definition.extension.offsets.as_ref().map(|_| definition.name.unscoped().to_owned()),
             members: Members::new(),
             shard: None,
             workspace: None,

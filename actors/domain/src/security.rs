@@ -14,9 +14,10 @@ use crate::codec::Since;
 use crate::grant::Grant;
 use crate::identifier::TenantId;
 use crate::record::Hash;
+use crate::session::EndedSession;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
-use crate::timestamp::Timestamp;
+use crate::timestamp::{Span, Timestamp};
 
 /// The prefix of API key subjects.
 pub const API_KEY_SUBJECT: &str = "key:";
@@ -70,12 +71,15 @@ pub enum SecurityRequest {
         /// The format version that added this variant.
         since: Since<13>,
     },
-    /// Disables a user: their tasks stop running and their tokens are rejected.
+    /// Disables a user: their tasks stop running, their tokens are rejected, and their API keys are suspended.
     DisableUser {
         /// Their `sub`.
         subject: Arc<str>,
         /// The format version that added this variant.
         since: Since<13>,
+        /// The names of the API keys that keep working.
+        #[serde(with = "Since::<26>")]
+        kept_keys: Vec<Arc<str>>,
     },
     /// Enables a disabled user.
     EnableUser {
@@ -124,6 +128,35 @@ pub enum SecurityRequest {
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<23>,
+    },
+    /// Ends a dashboard session of the client's subject.
+    SignOut {
+        /// The session.
+        session: EndedSession,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// Gives an API key a new secret.
+    RotateApiKey {
+        /// Its name.
+        name: Arc<str>,
+        /// Its ID, because the proposer has checked the caller's rights against this very key.
+        id: u64,
+        /// The digest of the new secret.
+        digest: [u8; 32],
+        /// When the new secret expires.
+        expires_at: Option<Timestamp>,
+        /// How long earlier secrets stay valid at most.
+        overlap: Span,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// Ends all suspensions of API keys.
+    ConfirmApiKeys {
+        /// Their names.
+        names: Vec<Arc<str>>,
+        /// The format version that added this variant.
+        since: Since<26>,
     },
 }
 
@@ -265,6 +298,53 @@ pub enum SecurityEvent {
         /// The format version that added this variant.
         since: Since<23>,
     },
+    /// A user signed out of the dashboard, which ended that session.
+    SignedOut {
+        /// The session.
+        session: EndedSession,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// An API key got a new secret, which ended its suspensions.
+    ApiKeyRotated {
+        /// Its name.
+        name: Arc<str>,
+        /// The digest of the new secret.
+        digest: [u8; 32],
+        /// When the new secret expires.
+        expires_at: Option<Timestamp>,
+        /// When its earlier secrets end at the latest.
+        overlap_until: Timestamp,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// API keys were suspended, because their user was disabled or their tenant was restored or imported.
+    ApiKeysSuspended {
+        /// Their names.
+        names: Vec<Arc<str>>,
+        /// The cause.
+        cause: Suspension,
+        /// The keys that the actor has exempted from this cause.
+        kept: Vec<Arc<str>>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// The user with whom API keys were suspended was enabled again.
+    ApiKeysResumed {
+        /// Their names.
+        names: Vec<Arc<str>>,
+        /// The user's `sub`.
+        subject: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// Suspended API keys were confirmed, and work again.
+    ApiKeysConfirmed {
+        /// Their names.
+        names: Vec<Arc<str>>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
 }
 
 /// Who may use a secret. The default is no scope: everybody except API keys that are limited to labels.
@@ -315,6 +395,26 @@ pub struct ApiKey {
     /// Those of its roles that its creator did not have by name. They do not count for approvals.
     #[serde(with = "Since::<23>")]
     pub unvouched_roles: Vec<Arc<str>>,
+}
+
+/// Why an API key does not authenticate. Its tasks are not affected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Suspension {
+    /// Its tenant was restored or imported, and the key may have been revoked since that copy was made.
+    Restore,
+    /// This user, who may know its secret, was disabled.
+    User(Arc<str>),
+}
+
+impl Suspension {
+    /// The disabled user, if that is the cause.
+    #[must_use]
+    pub fn user(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Restore => None,
+            Self::User(subject) => Some(subject),
+        }
+    }
 }
 
 /// The restrictions of an API key; none by default. A key with queues, labels or host labels can access only those.
@@ -380,7 +480,12 @@ impl SecurityEvent {
             Self::ApiKeyCreated { .. } => "ApiKeyCreated",
             Self::ApiKeyRevoked { .. } => "ApiKeyRevoked",
             Self::ApiKeyUsed { .. } => "ApiKeyUsed",
+            Self::ApiKeyRotated { .. } => "ApiKeyRotated",
+            Self::ApiKeysSuspended { .. } => "ApiKeysSuspended",
+            Self::ApiKeysResumed { .. } => "ApiKeysResumed",
+            Self::ApiKeysConfirmed { .. } => "ApiKeysConfirmed",
             Self::TokenRevoked { .. } => "TokenRevoked",
+            Self::SignedOut { .. } => "SignedOut",
             Self::UserDisabled { .. } => "UserDisabled",
             Self::UserEnabled { .. } => "UserEnabled",
             Self::AccessGranted { .. } => "AccessGranted",

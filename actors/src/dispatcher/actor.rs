@@ -9,7 +9,7 @@ use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult, SpawnHandle, StreamHandler,
 };
 use escapement_domain::capability::Capability;
-use escapement_domain::command::{AttemptOutcome, AttemptResult};
+use escapement_domain::command::{AttemptOutcome, AttemptResult, Report};
 use escapement_domain::event::Event;
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::execution::state::Holder;
@@ -40,6 +40,8 @@ const RENEWAL_RETRY_DIVISOR: u32 = 4;
 const RENEWALS_MAX: u32 = 2;
 /// Timeout after which a report is resent.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a report waits for the output of its attempts. A disk that hangs must not withhold their results.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Initial delay before a report is resent.
 const RETRY_DELAY_MIN_MS: u64 = 50;
 /// Maximum delay before a report is resent.
@@ -345,7 +347,7 @@ impl DispatcherActor {
         }
     }
 
-    /// Sends the next report unless one is in flight.
+    /// Sends the next report, once the output of its attempts is written, unless one is in flight.
     fn report_now(&mut self, ctx: &mut Context<Self>) {
         if let Some(lingering) = self.lingering.take() {
             ctx.cancel_future(lingering);
@@ -355,6 +357,21 @@ impl DispatcherActor {
         }
         let Some(report) = self.outbox.next(self.dependencies.node, self.incarnation) else { return };
         self.reporting = true;
+        let Some(writing) = self.dependencies.outputs.write_ahead(&report.results) else {
+            return self.send(report, ctx);
+        };
+
+        let written = tokio::time::timeout(OUTPUT_TIMEOUT, writing);
+        ctx.spawn(wrap_future(written).map(|written, actor: &mut Self, ctx| {
+            // Without its result, the work would be done again.
+            if let Err(error) = written.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                tracing::warn!(%error, "reporting results whose output is not written yet");
+            }
+            actor.send(report, ctx);
+        }));
+    }
+
+    fn send(&mut self, report: Report, ctx: &mut Context<Self>) {
         let reported = tokio::time::timeout(REPORT_TIMEOUT, self.dependencies.leader.report(report));
         ctx.spawn(wrap_future(reported).map(|reported, actor: &mut Self, ctx| {
             actor.reporting = false;

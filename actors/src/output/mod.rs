@@ -1,8 +1,10 @@
 //! Captured output of this node's attempts: bounded, written in batches, and read by execution.
 //!
 //! An attempt's output since the last flush forms one *pack*, which is read from memory until it is
-//! written. A crash loses unflushed output. Does not contain: the replicated state, or the making of second copies.
+//! flushed: written, synced and indexed. The packs of an attempt that has ended are [written ahead](ahead) of that.
+//! Does not contain: the replicated state, or the making of second copies.
 
+mod ahead;
 mod packs;
 mod transfer;
 mod uploaded;
@@ -13,10 +15,12 @@ use std::io;
 use std::sync::Arc;
 
 use escapement_domain::codec;
+use escapement_domain::command::AttemptResult;
 use escapement_domain::execution::error_line::{ErrorLine, LineDigest};
 use escapement_domain::execution::progress::{self, AttemptProgress, OutputProgress};
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::timestamp::Timestamp;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
@@ -160,12 +164,13 @@ impl OutputPage {
 
 type PackKey = (ExecutionId, u32, u32);
 type Pack = Vec<OutputLine>;
+type PackMap = BTreeMap<PackKey, Arc<Pack>>;
 type Owners = BTreeMap<ExecutionId, TenantId>;
 
 /// The output of this node's attempts.
 pub struct CapturedOutput {
     packs: Arc<Packs>,
-    waiting: Mutex<OutputBuffer>,
+    waiting: Arc<Mutex<OutputBuffer>>,
     wake: Notify,
     /// Notified after each flush.
     written: Notify,
@@ -186,6 +191,8 @@ struct OutputBuffer {
     packs: BTreeMap<PackKey, Arc<Pack>>,
     /// Packs that are being written.
     writing: Arc<BTreeMap<PackKey, Arc<Pack>>>,
+    /// The number of lines with which some of those packs, of either kind, are in a file already.
+    appended: BTreeMap<PackKey, usize>,
     /// The tenants of the executions with buffered output.
     owners: Owners,
     bytes: usize,
@@ -319,12 +326,20 @@ impl CapturedOutput {
         if let Some(flushed) = &mut *self.flushed_executions.lock() {
             flushed.extend(&owners);
         }
-        Some(Box::new(move || packs.write(&taken, &owners)))
+        let buffer = self.waiting.clone();
+        Some(Box::new(move || {
+            let mut appender = packs.appender();
+            ahead::append_once(&mut appender, &buffer, PackMap::clone(&taken), &owners)?;
+            appender.sync()
+        }))
     }
 
     /// Drops the written output from memory.
     pub(crate) fn flushed(&self) {
-        self.waiting.lock().writing = Arc::default();
+        let mut waiting = self.waiting.lock();
+        let written = std::mem::take(&mut waiting.writing);
+        waiting.appended.retain(|key, _| !written.contains_key(key));
+        drop(waiting);
         self.written.notify_waiters();
     }
 
@@ -345,7 +360,9 @@ impl CapturedOutput {
         }
         waiting.bytes += bytes;
         let key = |pack| (execution, line.attempt, pack);
-        if let Some(lines) = open.and_then(|pack| waiting.packs.get_mut(&key(pack))) {
+        // A pack that grew after it was written ahead would be written again.
+        let growing = open.filter(|pack| !waiting.appended.contains_key(&key(*pack)));
+        if let Some(lines) = growing.and_then(|pack| waiting.packs.get_mut(&key(pack))) {
             Arc::make_mut(lines).push(line);
         } else {
             let pack = *open.insert(open.map_or(0, |pack| pack.saturating_add(1)));
@@ -412,6 +429,10 @@ pub struct OutputCapture(pub Arc<CapturedOutput>);
 impl OutputStore for OutputCapture {
     fn sink(&self, tenant: TenantId, execution: ExecutionId, attempt: u32) -> Arc<dyn OutputSink> {
         Arc::new(Sink { output: self.0.clone(), tenant, execution, attempt, state: Mutex::default() })
+    }
+
+    fn write_ahead(&self, ended: &[AttemptResult]) -> Option<BoxFuture<'static, io::Result<()>>> {
+        self.0.write_ahead(ended.iter().map(|result| (result.execution, result.tenant)))
     }
 }
 

@@ -14,14 +14,15 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use escapement_domain::codec;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::timestamp::Timestamp;
-use parking_lot::{Mutex, RwLock};
+use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use serde::Serialize;
 
-use super::{LINE_OVERHEAD_BYTES, Owners, Pack, PackKey, key_of, pack_key};
+use super::{LINE_OVERHEAD_BYTES, Owners, Pack, PackKey, PackMap, key_of, pack_key};
 use crate::persistence::damage::{DamageList, DamagedFile, DamagedPart, is_damage};
 use crate::persistence::frames::{self, FrameHeader};
 use crate::persistence::{ANY_SIZE, keys, parts};
-use crate::ports::{Files, Storage, Tree, Write};
+use crate::ports::{FileJob, Files, Storage, Tree, Write};
 
 pub(super) use salvage::LOST;
 
@@ -50,12 +51,43 @@ pub(super) struct Packs {
     storage: Arc<dyn Storage>,
     kept: RwLock<BTreeMap<u64, OutputFile>>,
     /// Held while changing files.
-    write_lock: Mutex<()>,
+    write_lock: Mutex<Unsynced>,
     damage: Arc<DamageList>,
     /// The files whose loss has been reported since the start.
     reported: Mutex<BTreeSet<u64>>,
     /// The latest cutoff of pruning. A file from before it that is gone has not been lost.
     pruned_before: AtomicI64,
+}
+
+/// What was appended since the last sync.
+#[derive(Default)]
+struct Unsynced {
+    /// The file, and the number of the first frame. A power failure can tear any of the frames, so they count as one append.
+    first_frame: Option<(u64, u64)>,
+    rows: Vec<Write>,
+}
+
+/// The exclusive right to append packs.
+pub(super) struct Appender<'a> {
+    packs: &'a Packs,
+    unsynced: MutexGuard<'a, Unsynced>,
+}
+
+impl Appender<'_> {
+    /// Writes packs, without a sync.
+    pub(super) fn append(&mut self, packs: &PackMap, owners: &Owners) -> io::Result<()> {
+        self.packs.append(&mut self.unsynced, packs, owners)
+    }
+
+    /// Syncs all packs that anybody has appended, and returns their index rows.
+    pub(super) fn sync(mut self) -> io::Result<Vec<Write>> {
+        let Unsynced { first_frame, rows } = std::mem::take(&mut *self.unsynced);
+        if let Some((file, _)) = first_frame {
+            self.packs.files.sync()?;
+            self.packs.finish_if_full(file)?;
+        }
+        Ok(rows)
+    }
 }
 
 /// An output file, identified by its start time.
@@ -216,24 +248,30 @@ impl Packs {
                 let pack = codec::decode::<Pack, ANY_SIZE>("captured output", value);
                 packs.insert(key_of(key)?, Arc::new(pack.map_err(|error| invalid(error.to_string()))?));
             }
-            let rows = self.write(&packs, &Owners::new())?;
-            self.storage.write(rows)?;
+            let mut appender = self.appender();
+            appender.append(&packs, &Owners::new())?;
+            self.storage.write(appender.sync()?)?;
         }
     }
 
-    /// Writes and syncs packs, and returns their index rows.
-    pub(super) fn write(
-        &self,
-        packs: &BTreeMap<PackKey, Arc<Pack>>,
-        owners: &Owners,
-    ) -> io::Result<Vec<Write>> {
-        let Some(newest) = packs.values().map(|pack| newest(pack)).max() else { return Ok(Vec::new()) };
-        let _write_guard = self.write_lock.lock();
+    /// Waits until nobody else changes the files.
+    pub(super) fn appender(&self) -> Appender<'_> {
+        Appender { packs: self, unsynced: self.write_lock.lock() }
+    }
+
+    /// See [`Files::behind`].
+    pub(super) fn behind(&self, job: FileJob) -> BoxFuture<'static, io::Result<()>> {
+        self.files.behind(job)
+    }
+
+    fn append(&self, unsynced: &mut Unsynced, packs: &PackMap, owners: &Owners) -> io::Result<()> {
+        let Some(newest) = packs.values().map(|pack| newest(pack)).max() else { return Ok(()) };
         let (file, mut kept) = self.to_append_to(newest);
         let name = name(file, &kept);
         let mut bytes = Vec::new();
         let mut rows = Vec::with_capacity(packs.len());
-        let begun = kept.frames;
+        let earlier = unsynced.first_frame.filter(|(of, first)| *of == file && *first <= kept.frames);
+        let begun = earlier.map_or(kept.frames, |(_, first)| first);
         let owned = packs.iter().map(|(key, pack)| (owners.get(&key.0).copied(), key, pack));
         let mut sorted: Vec<_> = owned.collect();
         sorted.sort_by_key(|(owner, key, _)| (*owner, **key));
@@ -255,11 +293,12 @@ impl Packs {
         }
         self.damage.restore_length(&*self.files, DamagedPart::Output { file }, &name, kept.length)?;
         self.files.append(&name, kept.length, &bytes)?;
-        self.files.sync()?;
         kept.length += bytes.len() as u64;
         kept.last = kept.last.max(newest);
-        self.settle(file, kept)?;
-        Ok(rows)
+        self.kept.write().insert(file, kept);
+        unsynced.first_frame = Some((file, begun));
+        unsynced.rows.append(&mut rows);
+        Ok(())
     }
 
     /// Returns the file to append to.
@@ -274,9 +313,10 @@ impl Packs {
         })
     }
 
-    /// Publishes a file's new length to readers, and finishes the file if it is full.
-    fn settle(&self, file: u64, mut now: OutputFile) -> io::Result<()> {
+    /// Finishes a file that has just been synced, if it is full.
+    fn finish_if_full(&self, file: u64) -> io::Result<()> {
         let mut kept = self.kept.write();
+        let Some(mut now) = kept.get(&file).copied() else { return Ok(()) };
         let begun = i64::try_from(file).unwrap_or(i64::MAX);
         if now.length >= FILE_BYTES || now.last.saturating_sub(begun) >= FILE_SPAN_MS {
             let open = name(file, &now);

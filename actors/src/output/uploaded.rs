@@ -6,6 +6,7 @@ use std::sync::Arc;
 use escapement_domain::execution::error_line::LineDigest;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::timestamp::Timestamp;
+use futures::future::BoxFuture;
 
 use super::{
     CapturedOutput, LINE_OVERHEAD_BYTES, LineStream, OUTPUT_BYTES_MAX, OVERRUN_NOTICE, SYSTEM_BYTES_MAX,
@@ -147,6 +148,12 @@ impl UploadedOutput {
             output.wake.notify_one();
             flushed.await;
         }
+    }
+
+    /// Resolves once every accepted chunk would outlive this process. Returns `None` if none is buffered.
+    #[must_use]
+    pub fn write_ahead(&self) -> Option<BoxFuture<'static, io::Result<()>>> {
+        self.sink.output.write_ahead(std::iter::once((self.sink.execution, self.sink.tenant)))
     }
 
     /// Accepts the next chunk. Beyond the limits of an attempt, it is counted but not stored.

@@ -2,7 +2,7 @@
 //!
 //! Each append is synced before the next starts, so a crash can tear only the last one. An incomplete frame
 //! at the end of a file is therefore truncated, since nothing relied on it. An incomplete frame before a
-//! later append is damage.
+//! later append is damage. Writes between two syncs count as one append.
 //!
 //! If the files have a [cipher](Files::cipher), payloads are encrypted. Headers and checksums are plaintext,
 //! so frame boundaries and integrity can be checked without a key.

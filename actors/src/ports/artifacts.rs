@@ -81,9 +81,21 @@ pub trait ArtifactWriter: Send {
     /// # Errors
     /// Any disk error, or a lack of free space. None is fatal for the node.
     fn write(&mut self, bytes: Vec<u8>) -> BoxFuture<'_, io::Result<()>>;
+    /// Removes the last `bytes` that were appended. They belong to a file that is refused.
+    ///
+    /// # Errors
+    /// As [`ArtifactWriter::write`].
+    fn take_back(&mut self, bytes: u64) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(std::future::ready(if bytes == 0 { Ok(()) } else { Err(io::ErrorKind::Unsupported.into()) }))
+    }
     /// Makes everything durable.
     ///
     /// # Errors
     /// As [`ArtifactWriter::write`].
     fn finish(self: Box<Self>) -> BoxFuture<'static, io::Result<()>>;
+    /// Makes everything durable under another key. The key of an upload has its size, which may be known only at its end.
+    #[doc(hidden)]
+    fn finish_as(self: Box<Self>, _key: ArtifactKey) -> BoxFuture<'static, io::Result<()>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+    }
 }

@@ -19,6 +19,7 @@ use escapement_domain::execution::usage::Usage;
 use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::record::{Record, RecordHeader};
+use escapement_domain::task::name::StoredError;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -71,7 +72,7 @@ pub struct ExecutionRow {
     /// The result as JSON text.
     pub result: Option<Sealed>,
     /// Why its last attempt failed.
-    pub error: Option<Arc<str>>,
+    pub error: Option<StoredError>,
     /// JSON text of a list: the items that failed last, for its next attempt.
     pub retry_items: Option<Sealed>,
     /// Why it was held, skipped, cancelled, lost or not retried.
@@ -120,7 +121,7 @@ pub struct AttemptRow {
     /// The failure class, if it failed.
     pub failure: Option<FailureClass>,
     /// Why it failed.
-    pub error: Option<Arc<str>>,
+    pub error: Option<StoredError>,
     /// Resource usage, if the worker measured it.
     pub usage: Option<Usage>,
     /// The files that it kept. Empty for old attempts of a row whose lists are too large together.
@@ -596,7 +597,7 @@ impl ExecutionRow {
             attempt.outcome = Some(outcome);
             attempt.failure = ended.failure;
             attempt.usage = ended.usage;
-            attempt.error = ended.error.clone();
+            attempt.error = ended.error.clone().map(StoredError::from);
             attempt.artifacts.clone_from(&ended.artifacts);
         }
         let mut listed = 0;

@@ -1,8 +1,7 @@
 //! The tries of a step with `poll`. One that is repeated is no failure, and a row keeps only the latest.
 
-use std::sync::Arc;
-
 use escapement_domain::event::AttemptEnded;
+use escapement_domain::task::name::StoredError;
 
 use super::execution::{AttemptRow, ExecutionRow, Outcome};
 
@@ -24,12 +23,12 @@ impl AttemptRow {
 
 impl ExecutionRow {
     /// The error of an end. A poll that gives up between two tries also gets that of the last one, which says why.
-    pub(super) fn error_with_last_try(&self, ended: &AttemptEnded) -> Option<Arc<str>> {
+    pub(super) fn error_with_last_try(&self, ended: &AttemptEnded) -> Option<StoredError> {
         let error = ended.error.clone()?;
         let last_try = self.attempts.last().filter(|last| last.is_try() && ended.failure.is_some());
         match last_try.and_then(|last| last.error.as_ref()) {
-            Some(cause) => Some(format!("{error}; the last try: {cause}").into()),
-            None => Some(error),
+            Some(cause) => Some(format!("{error}; the last try: {}", cause.unscoped()).as_str().into()),
+            None => Some(error.into()),
         }
     }
 }

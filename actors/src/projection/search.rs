@@ -16,6 +16,7 @@ use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::event_in;
+use escapement_domain::task::name::StoredError;
 use escapement_domain::task::sealed::Sealed;
 
 use super::candidates::{Indexes, SCANNED_ROWS_MAX, each_row, id_range, is_candidate};
@@ -73,8 +74,12 @@ pub struct Matches {
 impl ExecutionRow {
     /// The error that filters and groups use. A lost execution has only that of an earlier attempt, so its reason counts.
     #[must_use]
-    pub fn error_text(&self) -> Cow<'_, str> {
-        let error = self.error.as_deref().unwrap_or_default();
+    pub fn filtered_error(&self) -> StoredError {
+        StoredError::from(&*self.error_text())
+    }
+
+    fn error_text(&self) -> Cow<'_, str> {
+        let error = self.error.as_ref().map_or("", StoredError::unscoped);
         match &self.reason {
             Some(Reason::GivenUp(cause)) if self.status == Status::TimedOut && error.is_empty() => {
                 cause.timeout_explanation().into()

@@ -104,8 +104,8 @@ impl ExecutionRow {
         if let LeaseEvent::HandedBack(_, Some(error)) = event
             && let Some(attempt) = self.running()
         {
-            attempt.error = Some(error.clone());
-            self.error = Some(error.clone());
+            attempt.error = Some(error.clone().into());
+            self.error = Some(error.clone().into());
         }
     }
 

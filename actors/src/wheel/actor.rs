@@ -2,6 +2,8 @@
 //!
 //! Does not contain: what is due and when, which is in `timers` and `planning`.
 
+mod batches;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,7 +26,8 @@ use futures::stream;
 use tokio::sync::watch;
 
 use super::filling::{Filled, fill};
-use super::planning::{Batch, PlanOutcome, catches_up};
+use super::planning::Batch;
+use super::pooled::{Fire, PooledPlanning};
 use super::rate_limit::CatchUpLimiter;
 use super::timers::{ExecutionWait, Timers};
 use super::timetables::Timetables;
@@ -39,12 +42,8 @@ use crate::supervisor::Lifeline;
 const FIRES_IN_FLIGHT_MAX: usize = 4;
 /// Maximum commands for expired waits in flight.
 const WAITS_IN_FLIGHT_MAX: usize = 2;
-/// Tasks planned per read of the state.
-const PLAN_BATCH: usize = 256;
 /// The longest sleep, in case wall time jumps.
 const SLEEP_MAX: Span = Span::seconds(1);
-/// Retry delay for a task that cannot be planned.
-const PLAN_RETRY_DELAY: Span = Span::minutes(1);
 /// Retry delay for a task whose fire was committed but changed nothing.
 const STUCK_RETRY_DELAY: Span = Span::seconds(1);
 /// Retry delay for a task whose fire the budget of the entry may have left out.
@@ -82,6 +81,9 @@ struct RunningWheel {
     /// Taken, and waiting for the catch-up rate limiter.
     catching_up: VecDeque<u32>,
     rate_limiter: CatchUpLimiter,
+    pooled: PooledPlanning,
+    /// Taken, planned in the pool, and not proposed yet.
+    planned: VecDeque<Fire>,
     fires_in_flight: usize,
     waits_in_flight: usize,
     upkeep_in_flight: bool,
@@ -164,6 +166,8 @@ impl WheelActor {
             taken: VecDeque::new(),
             catching_up: VecDeque::new(),
             rate_limiter: CatchUpLimiter::new(self.dependencies.clock.monotonic()),
+            pooled: PooledPlanning::default(),
+            planned: VecDeque::new(),
             fires_in_flight: 0,
             waits_in_flight: 0,
             upkeep_in_flight: false,
@@ -199,6 +203,7 @@ impl WheelActor {
             self.propose_timers(ctx);
             self.propose_waits(ctx);
             self.propose_upkeep(ctx);
+            self.plan_in_pool(ctx);
         }
         self.set_alarm(ctx);
         if let Some(running_wheel) = &self.running_wheel {
@@ -211,6 +216,7 @@ impl WheelActor {
 
     fn propose_fires(&mut self, ctx: &mut Context<Self>) {
         if self.dependencies.room.is_exhausted() {
+            self.running_wheel.iter_mut().for_each(|wheel| wheel.discard_plans(&self.dependencies));
             return;
         }
         loop {
@@ -465,48 +471,6 @@ impl WheelActor {
 struct FireInFlight {
     tasks: Vec<(u32, Timestamp)>,
     instants: Vec<Timestamp>,
-}
-
-impl RunningWheel {
-    fn next_batch(&mut self, dependencies: &WheelDependencies, now: Timestamp) -> Batch {
-        let mut batch = Batch::default();
-        let monotonic = dependencies.clock.monotonic();
-        while batch.remaining_capacity() > 0
-            && !self.catching_up.is_empty()
-            && self.rate_limiter.take(monotonic)
-        {
-            let slot = self.catching_up.pop_front();
-            dependencies.machine.read(|replica| slot.map(|slot| self.plan(&mut batch, slot, replica, now)));
-        }
-        let mut more = true;
-        while batch.remaining_capacity() > 0 && (more || !self.taken.is_empty()) {
-            if self.taken.is_empty() {
-                more =
-                    self.timers.take_tasks(now, PLAN_BATCH.min(batch.remaining_capacity()), &mut self.taken);
-            }
-            dependencies.machine.read(|replica| {
-                while batch.remaining_capacity() > 0
-                    && let Some(slot) = self.taken.pop_front()
-                {
-                    let late = replica.tasks().get(slot).is_some_and(|task| catches_up(task, now));
-                    if late && (!self.catching_up.is_empty() || !self.rate_limiter.take(monotonic)) {
-                        self.catching_up.push_back(slot);
-                    } else {
-                        self.plan(&mut batch, slot, replica, now);
-                    }
-                }
-            });
-        }
-        batch
-    }
-
-    fn plan(&mut self, batch: &mut Batch, slot: u32, replica: &Replica, now: Timestamp) {
-        match batch.plan(slot, replica, &mut self.timetables, now) {
-            PlanOutcome::Due => {}
-            PlanOutcome::NotDue => self.timers.release(slot, replica, now.plus(Span(1))),
-            PlanOutcome::Failed => self.timers.release(slot, replica, now.plus(PLAN_RETRY_DELAY)),
-        }
-    }
 }
 
 impl Actor for WheelActor {

@@ -1,19 +1,21 @@
 //! Corrects the next instants of tasks whose business days have changed.
 //!
 //! A search visits all tasks. It begins with a leader's term and after each change that can matter, and is repeated until it
-//! finds nothing, because a proposal may be lost. Until its correction, a task does not fire.
+//! finds nothing, because a proposal may be lost. Until its correction, a task does not fire. It only selects the tasks; the
+//! caller plans them, and hands back the corrections.
+
+use std::collections::BTreeMap;
 
 use escapement_domain::command::{Replanned, Request};
 use escapement_domain::event::Event;
+use escapement_domain::limits::REPLANS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
-use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::{Span, Timestamp};
 
-/// The tasks that one step plans, and the slots that it visits, so that a search cannot delay the fires.
-const PLANNED_PER_STEP_MAX: usize = 16;
-const SLOTS_PER_STEP_MAX: u32 = 65_536;
+/// The slots that one step visits, so that a search cannot delay the fires.
+const SLOTS_PER_STEP_MAX: u32 = 16_384;
 const REPEAT_DELAY: Span = Span(500);
 
 #[derive(Debug)]
@@ -23,6 +25,8 @@ pub(super) struct BusinessDayChecks {
     slot: u32,
     /// Whether another search must follow this one.
     is_repeated: bool,
+    /// The corrections that were not yet proposed, by slot.
+    found: BTreeMap<u32, Replanned>,
 }
 
 impl BusinessDayChecks {
@@ -31,6 +35,7 @@ impl BusinessDayChecks {
             next: (!replica.calendars().is_empty()).then_some(Timestamp::MIN),
             slot: 0,
             is_repeated: false,
+            found: BTreeMap::new(),
         }
     }
 
@@ -49,36 +54,45 @@ impl BusinessDayChecks {
         }
     }
 
-    pub(super) fn due(&mut self, replica: &Replica, now: Timestamp) -> Option<Request> {
-        self.next.filter(|next| *next <= now)?;
-
-        let mut items = Vec::new();
-        let mut planned = 0;
-        let end = replica.tasks().slots().min(self.slot.saturating_add(SLOTS_PER_STEP_MAX));
-        while self.slot < end && planned < PLANNED_PER_STEP_MAX {
-            if let Some(task) = replica.tasks().get(self.slot).filter(|task| task.may_have_business_days()) {
-                planned += 1;
-                items.extend(correction(task, replica));
-            }
-            self.slot += 1;
+    /// Takes the next step of a search, if one is due, and returns the tasks to check.
+    pub(super) fn step<'r>(&mut self, replica: &'r Replica, now: Timestamp) -> Vec<&'r Task> {
+        if self.next.is_none_or(|next| next > now) {
+            return Vec::new();
         }
 
-        self.is_repeated |= !items.is_empty();
+        let slots = self.slot..replica.tasks().slots().min(self.slot.saturating_add(SLOTS_PER_STEP_MAX));
+        self.slot = slots.end;
         if self.slot >= replica.tasks().slots() {
             self.slot = 0;
             self.next = std::mem::take(&mut self.is_repeated).then(|| now.plus(REPEAT_DELAY));
         }
-        (!items.is_empty()).then_some(Request::Replan(items))
+        slots
+            .filter_map(|slot| replica.tasks().get(slot))
+            .filter(|task| task.may_have_business_days())
+            .collect()
+    }
+
+    pub(super) fn add(&mut self, corrections: Vec<Replanned>) {
+        self.found.extend(corrections.into_iter().map(|item| (item.slot, item)));
+    }
+
+    /// Returns the corrections for one command, and makes sure that a later search checks them.
+    pub(super) fn due(&mut self, now: Timestamp) -> Option<Request> {
+        if self.found.is_empty() {
+            return None;
+        }
+        match self.next {
+            Some(next) if next <= now => self.is_repeated = true,
+            _ => self.next = Some(now.plus(REPEAT_DELAY)),
+        }
+
+        let found = std::iter::from_fn(|| self.found.pop_first());
+        Some(Request::Replan(found.take(REPLANS_PER_COMMAND_MAX).map(|(_, item)| item).collect()))
     }
 
     pub(super) fn next(&self) -> Option<Timestamp> {
-        self.next
+        if self.found.is_empty() { self.next } else { Some(Timestamp::MIN) }
     }
-}
-
-/// The wheel reports a task that cannot be planned.
-fn correction(task: &Task, replica: &Replica) -> Option<Replanned> {
-    Timetable::of(task, replica.calendars().named_by(task)).ok()?.correction(task, replica.revision(task))
 }
 
 #[cfg(test)]

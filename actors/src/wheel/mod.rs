@@ -8,7 +8,7 @@
 //! meanwhile is then settled by the misfire policy.
 //!
 //! Invariants: nothing is proposed before its time by this node's clock; only the leader proposes; a task
-//! that cannot be planned does not delay others. Does not contain: any rule (see
+//! that cannot be planned, or only slowly, does not delay other tenants. Does not contain: any rule (see
 //! [`plan`](escapement_domain::task::plan) and `decide`), or authoritative state: a dropped wheel is
 //! refilled.
 
@@ -23,6 +23,7 @@ mod filling;
 mod incidents;
 mod pauses;
 mod planning;
+mod pooled;
 mod rate_limit;
 mod replanning;
 mod rewinding;
@@ -43,6 +44,7 @@ pub use self::wait_notes::NOTE_RENEWAL;
 use self::actor::WheelActor;
 use crate::disk_space::DiskSpaceWatch;
 use crate::machine::Machine;
+use crate::pool::Pool;
 use crate::ports::{Clock, Log, Observer};
 use crate::supervisor::Supervised;
 use crate::worker::clocks::ClockWatch;
@@ -62,6 +64,8 @@ pub struct WheelDependencies {
     pub room: Arc<DiskSpaceWatch>,
     /// Receives metrics.
     pub observer: Arc<dyn Observer>,
+    /// Plans the tasks whose schedules can take long.
+    pub pool: Pool,
     /// Returns the version of this node's time zone data, such as `2025b`. It may be updated at runtime.
     pub zone_data: Arc<dyn Fn() -> Arc<str> + Send + Sync>,
 }

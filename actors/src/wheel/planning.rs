@@ -8,14 +8,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use escapement_domain::command::Due;
 use escapement_domain::limits::FIRES_PER_COMMAND_MAX;
 use escapement_domain::replica::Replica;
-use escapement_domain::task::plan::{self, Delay, TimetableError};
+use escapement_domain::task::plan::{self, Delay, Timetable, TimetableError};
+use escapement_domain::task::rules::Timing;
 use escapement_domain::task::state::{Phase, Task};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::timetables::Timetables;
 
 /// Maximum occurrences of one task per command, so that a task that is catching up does not crowd out others.
-const OCCURRENCES_PER_TASK_MAX: usize = 64;
+pub(super) const OCCURRENCES_PER_TASK_MAX: usize = 64;
+/// The plan of a task that is further behind may have to count many missed occurrences.
+const QUICK_BACKLOG_MAX: Span = Span::hours(1);
 
 const _: () = assert!(
     OCCURRENCES_PER_TASK_MAX <= FIRES_PER_COMMAND_MAX,
@@ -41,6 +44,16 @@ pub(super) enum PlanOutcome {
     NotDue,
     /// It cannot be planned now.
     Failed,
+    /// It is not in the batch, because its plan can take long.
+    Slow,
+}
+
+/// The tasks that the caller's thread plans itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Effort {
+    /// Those that are known to take a few steps.
+    Quick,
+    All,
 }
 
 impl Batch {
@@ -56,6 +69,7 @@ impl Batch {
         replica: &Replica,
         timetables: &mut Timetables,
         now: Timestamp,
+        effort: Effort,
     ) -> PlanOutcome {
         let Some(task) = replica.tasks().get(slot) else { return PlanOutcome::NotDue };
         if let Some((_, at)) = task.next_moved().filter(|(to, _)| *to <= now && task.phase() == Phase::Active)
@@ -63,18 +77,35 @@ impl Batch {
             self.moved.push((slot, at));
             return PlanOutcome::Due;
         }
-        let limit = self.remaining_capacity().min(OCCURRENCES_PER_TASK_MAX);
-        let Some(mut items) = items(task, replica, timetables, now, limit) else {
-            return PlanOutcome::Failed;
+
+        // These are known to be slow without compiling anything.
+        let is_behind = || {
+            task.rules.timing == Timing::Recurring
+                && task.next.is_some_and(|next| now.since(next) > QUICK_BACKLOG_MAX)
         };
-        // Each catch-up occurrence needs its own rate limit permit.
-        let is_catch_up = |item: &Due| item.passed.is_none() && plan::is_catch_up(task, item.due, now);
-        if let Some(place) = items.iter().position(is_catch_up) {
-            items.truncate(place + 1);
+        if effort == Effort::Quick && (!task.rules.calendars.is_empty() || is_behind()) {
+            return PlanOutcome::Slow;
         }
+
+        let limit = self.remaining_capacity().min(OCCURRENCES_PER_TASK_MAX);
+        let planned = guarded(task, || {
+            let timetable = timetables.of(task, replica)?;
+            let is_wanted = effort == Effort::All || timetable.is_quick();
+            Ok(is_wanted.then(|| due_items(task, replica.revision(task), &timetable, now, limit)))
+        });
+        match planned {
+            Some(Some(items)) => self.add(slot, &items),
+            Some(None) => PlanOutcome::Slow,
+            None => PlanOutcome::Failed,
+        }
+    }
+
+    /// Adds as many of a task's due occurrences as fit. The others stay due.
+    pub(super) fn add(&mut self, slot: u32, items: &[Due]) -> PlanOutcome {
+        let items = &items[..items.len().min(self.remaining_capacity())];
         let Some(first) = items.first() else { return PlanOutcome::NotDue };
         self.tasks.push((slot, first.due));
-        self.items.extend_from_slice(&items);
+        self.items.extend_from_slice(items);
         PlanOutcome::Due
     }
 }
@@ -84,21 +115,27 @@ pub(super) fn catches_up(task: &Task, now: Timestamp) -> bool {
     task.next.is_some_and(|next| plan::is_catch_up(task, next, now))
 }
 
-/// Returns a task's due occurrences. Logs an error and returns `None` if planning fails.
-fn items(
+/// Returns a task's due occurrences for one command.
+pub(super) fn due_items(
     task: &Task,
-    replica: &Replica,
-    timetables: &mut Timetables,
+    revision: u64,
+    timetable: &Timetable,
     now: Timestamp,
     limit: usize,
-) -> Option<Vec<Due>> {
-    let revision = replica.revision(task);
-    let planned = catch_unwind(AssertUnwindSafe(|| {
-        let timetable = timetables.of(task, replica)?;
-        Ok::<_, TimetableError>(plan::due(task, revision, &timetable, now, Delay::Jittered, limit))
-    }));
-    match planned {
-        Ok(Ok(items)) => Some(items),
+) -> Vec<Due> {
+    let mut items = plan::due(task, revision, timetable, now, Delay::Jittered, limit);
+    // Each catch-up occurrence needs its own rate limit permit.
+    let is_catch_up = |item: &Due| item.passed.is_none() && plan::is_catch_up(task, item.due, now);
+    if let Some(place) = items.iter().position(is_catch_up) {
+        items.truncate(place + 1);
+    }
+    items
+}
+
+/// Plans a task. Logs an error and returns `None` if that fails.
+pub(super) fn guarded<T>(task: &Task, plan: impl FnOnce() -> Result<T, TimetableError>) -> Option<T> {
+    match catch_unwind(AssertUnwindSafe(plan)) {
+        Ok(Ok(planned)) => Some(planned),
         Ok(Err(error)) => {
             tracing::error!(task = %task.id, %error, "cannot compute the task's schedule; it will not fire");
             None

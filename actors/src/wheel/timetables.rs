@@ -48,15 +48,21 @@ impl Timetables {
             return Ok(Timetable::compile(&self.blank, task.id, task.created_at, Vec::new())?);
         }
         let revision = replica.revision(task);
-        let entry = &mut self.entries[task.slot as usize % CACHE_ENTRIES];
-        if let Some(cached) = entry
-            && cached.slot == task.slot
-            && cached.revision == revision
-        {
-            return Ok(cached.timetable.clone());
+        if let Some(cached) = self.get(task.slot, revision) {
+            return Ok(cached.clone());
         }
         let timetable = Timetable::of(task, replica.calendars().named_by(task))?;
-        *entry = Some(Box::new(CacheEntry { slot: task.slot, revision, timetable: timetable.clone() }));
+        self.insert(task.slot, revision, timetable.clone());
         Ok(timetable)
+    }
+
+    pub(super) fn get(&self, slot: u32, revision: u64) -> Option<&Timetable> {
+        let cached = self.entries[slot as usize % CACHE_ENTRIES].as_deref()?;
+        (cached.slot == slot && cached.revision == revision).then_some(&cached.timetable)
+    }
+
+    pub(super) fn insert(&mut self, slot: u32, revision: u64, timetable: Timetable) {
+        self.entries[slot as usize % CACHE_ENTRIES] =
+            Some(Box::new(CacheEntry { slot, revision, timetable }));
     }
 }

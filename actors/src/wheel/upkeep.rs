@@ -41,7 +41,7 @@ pub(super) struct Upkeep {
     /// Whether the last proposal continued leftover work.
     continued: bool,
     breakers: Breakers,
-    business_days: BusinessDayChecks,
+    pub(super) business_days: BusinessDayChecks,
     calendars: CalendarChecks,
     dates: DateChecks,
     incidents: IncidentTimers,
@@ -132,9 +132,7 @@ impl Upkeep {
             tracing::warn!(logged = %replica.logged(), %now, "a clock that ran ahead was corrected: moving logged time back");
             return Some(Request::CorrectClock { to: now, since: Since });
         }
-        if let Some(request) =
-            self.calendars.due(replica, now).or_else(|| self.business_days.due(replica, now))
-        {
+        if let Some(request) = self.calendars.due(replica, now).or_else(|| self.business_days.due(now)) {
             return Some(request);
         }
         let due = self.breakers.due(replica, now);

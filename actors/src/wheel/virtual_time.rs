@@ -19,7 +19,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::expiries::Expiries;
 use super::pauses::Pauses;
-use super::planning::Batch;
+use super::planning::{Batch, Effort};
 use super::timers::Timers;
 use super::timetables::Timetables;
 use super::upkeep::Upkeep;
@@ -154,7 +154,7 @@ impl VirtualLeader {
         let has_more = self.timers.take_tasks(self.now, batch.remaining_capacity(), &mut taken);
         let mut planned = 0;
         while let Some(slot) = taken.get(planned).filter(|_| batch.remaining_capacity() > 0) {
-            batch.plan(*slot, &self.replica, &mut self.timetables, self.now);
+            batch.plan(*slot, &self.replica, &mut self.timetables, self.now, Effort::All);
             planned += 1;
         }
         let has_moved = !batch.moved.is_empty() && self.propose(Request::FireMoved(batch.moved));
@@ -172,6 +172,13 @@ impl VirtualLeader {
     }
 
     fn keep_up(&mut self) -> bool {
+        let unchecked = self.upkeep.business_days.step(&self.replica, self.now);
+        let correction = |task| {
+            self.timetables.of(task, &self.replica).ok()?.correction(task, self.replica.revision(task))
+        };
+        let corrections = unchecked.into_iter().filter_map(correction).collect();
+        self.upkeep.business_days.add(corrections);
+
         self.upkeep
             .wanted(&self.replica, self.now, Duration::ZERO)
             .is_some_and(|request| self.propose(request))

@@ -8,6 +8,7 @@ use std::time::Duration;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::dispatcher::{Dispatcher, DispatcherDependencies};
 use escapement_actors::intent::{Draft, Intent, Submission, SubmitError};
+use escapement_actors::pool::Pool;
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Executor, Executors, Finished, NoopObserver, Observer, OutputChunk, OutputSink,
     OutputStore,
@@ -255,6 +256,7 @@ impl TestCluster {
             clocks: clocks.clone(),
             room: room.clone(),
             observer: Arc::new(NoopObserver),
+            pool: Pool::Inline,
             // The next node always has newer data.
             zone_data: Arc::new(move || format!("{}.{id}", zone_data_version()).into()),
         });
@@ -351,7 +353,7 @@ impl TestCluster {
 
 /// A task to create. Names are unique, so its ID is appended to that of the definition.
 pub(crate) fn draft(id: u128, definition: Definition) -> Draft {
-    let definition = Definition { name: format!("{} {id}", definition.name), ..definition };
+    let definition = Definition { name: format!("{} {id}", definition.name.unscoped()).into(), ..definition };
     Draft { task: TaskId(id), definition, paused: false }
 }
 
@@ -370,6 +372,7 @@ pub(crate) fn scripted(trigger: Trigger) -> Definition {
         body: None,
         completion: Completion::Response,
         junit: false,
+        secrets_in_artifacts: Vec::new(),
     });
     Definition { action, ..noop(trigger) }
 }

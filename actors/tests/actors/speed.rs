@@ -8,6 +8,7 @@ use bytes::Bytes;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::intent::SubmitError;
 use escapement_actors::machine::Machine;
+use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Clock, Leadership, Log, NoopObserver, UnlimitedDisk};
 use escapement_actors::wheel::{WheelDependencies, WheelHandle};
 use escapement_actors::worker::clocks::ClockWatch;
@@ -109,8 +110,16 @@ async fn measure(what: &str, definition: Definition, next: Timestamp) {
     let room = DiskSpaceWatch::new(Arc::new(UnlimitedDisk), clock.clone(), None);
     let observer = Arc::new(NoopObserver);
     let zone_data = Arc::new(|| zone_data_version().into());
-    let _wheel =
-        WheelHandle::start(WheelDependencies { log, machine, clock, clocks, room, observer, zone_data });
+    let _wheel = WheelHandle::start(WheelDependencies {
+        log,
+        machine,
+        clock,
+        clocks,
+        room,
+        observer,
+        pool: Pool::Inline,
+        zone_data,
+    });
     while commands.load(Ordering::Relaxed) < (TASKS / FIRES_PER_COMMAND_MAX) as u64 {
         tokio::task::yield_now().await;
     }

@@ -111,7 +111,7 @@ pub(crate) fn check_settings(data: &Path, settings: &HostSettings) -> Result<(),
     // It is reused if it stays.
     let _ = std::fs::remove_dir(work);
     programs.map_err(|error| Failure::caused_by(&error))?;
-    settings.programs.files.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    settings.programs.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     let containers = &settings.programs.containers;
     if let Some(engine) =
         containers.engine.as_ref().filter(|engine| engine.is_absolute() && !engine.is_file())

@@ -268,6 +268,11 @@ impl ArtifactWriter for ArtifactSpool {
         Box::pin(std::future::ready(self.0.write_all(&bytes)))
     }
 
+    fn take_back(&mut self, bytes: u64) -> BoxFuture<'_, io::Result<()>> {
+        let back = SeekFrom::Current(0_i64.saturating_sub_unsigned(bytes));
+        Box::pin(std::future::ready(self.0.seek(back).and_then(|kept| self.0.set_len(kept))))
+    }
+
     fn finish(self: Box<Self>) -> BoxFuture<'static, io::Result<()>> {
         Box::pin(async move { tokio::fs::File::from_std(self.0).sync_data().await })
     }

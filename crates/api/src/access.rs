@@ -17,7 +17,7 @@ pub enum Access {
     AgentKey,
     /// Anyone, but a form must come from this site. The session cookie is not read.
     PublicPage,
-    /// Anyone. The handler shows the sign-in form unless the session cookie is valid.
+    /// Anyone. The handler knows the user if the session cookie is valid.
     OptionalSession,
     /// A user with a valid session cookie. Limited API keys have no session.
     Session(Requirement),

@@ -1,7 +1,7 @@
 //! The REST API and the middleware before every handler: thin over [`service`](escapement_service).
 //!
-//! A request passes `middleware::entry` (path normalization, correlation id, problem details), the router and
-//! `middleware::authorization`, and reaches a handler that reads it, calls the service and writes a type of
+//! A request passes `middleware::entry` (path normalization, correlation id, problem details), the router,
+//! `middleware::authorization` and `middleware::turns`, and reaches a handler that reads it, calls the service and writes a type of
 //! [`escapement_responses`].
 //!
 //! Invariants: every route declares its access in `routes`; an error is a problem (RFC 9457) that shows no
@@ -34,6 +34,8 @@ pub mod routes;
 mod shards;
 #[doc(hidden)]
 pub mod site;
+#[doc(hidden)]
+pub mod streaming;
 
 use actix_web::http::header::LOCATION;
 use actix_web::{HttpResponse, HttpResponseBuilder};

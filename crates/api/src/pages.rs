@@ -46,7 +46,7 @@ pub trait Pages: Send + Sync {
     fn sign_in_refusal(&self, shared: &Shared, problem: Problem) -> Error;
 }
 
-/// The token that a browser sent.
+/// The credential that a browser sent: the cookie of a session, or a bare token.
 pub(crate) fn token_in(headers: &HeaderMap) -> Option<&str> {
     cookie(headers, COOKIE)
 }

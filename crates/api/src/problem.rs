@@ -341,17 +341,20 @@ impl From<JsonError> for Problem {
     }
 }
 
+impl From<escapement_security::Denied> for Problem {
+    fn from(denied: escapement_security::Denied) -> Self {
+        Self::forbidden(denied.to_string()).with_subcode(match denied.permission {
+            Permission::Read => Subcode::ReadPermissionRequired,
+            other if TASK_PERMISSIONS.contains(&other) => Subcode::TaskPermissionRequired,
+            _ => Subcode::PermissionRequired,
+        })
+    }
+}
+
 impl From<ServiceError> for Problem {
     fn from(error: ServiceError) -> Self {
-        let internal = || Self::of_status(StatusCode::INTERNAL_SERVER_ERROR, &HeaderMap::new());
         match error {
-            ServiceError::Denied(denied) => {
-                Self::forbidden(denied.to_string()).with_subcode(match denied.permission {
-                    Permission::Read => Subcode::ReadPermissionRequired,
-                    other if TASK_PERMISSIONS.contains(&other) => Subcode::TaskPermissionRequired,
-                    _ => Subcode::PermissionRequired,
-                })
-            }
+            ServiceError::Denied(denied) => denied.into(),
             ServiceError::Forbidden { .. } => Self::forbidden(error.to_string()),
             ServiceError::NoSuchTask
             | ServiceError::NoSuchExecution
@@ -387,6 +390,12 @@ impl From<ServiceError> for Problem {
                     format!("{error}: wait until they have run, cancel them, or set `force`"),
                 )
             },
+            ServiceError::KeyOwnsTasks { .. } => Self::new(
+                StatusCode::CONFLICT,
+                "key_owns_tasks",
+                "Key owns tasks",
+                format!("{error}: give them another owner first, or choose to stop them"),
+            ),
             ServiceError::Rejected(rejection) => rejection.into(),
             ServiceError::StartSkipped { execution, .. } => Self {
                 execution: Some(Box::new(execution)),
@@ -438,7 +447,7 @@ impl From<ServiceError> for Problem {
             }
             ServiceError::Broken { detail } => {
                 tracing::error!(%detail, "internal error while handling a request");
-                internal()
+                Self::of_status(StatusCode::INTERNAL_SERVER_ERROR, &HeaderMap::new())
             }
         }
     }

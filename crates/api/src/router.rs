@@ -23,9 +23,21 @@ pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 pub struct Entry {
     pub address: Address,
     pub access: Access,
+    /// The most bytes of a body that are held in memory.
     pub body_bytes_max: usize,
+    /// Whether the handler reads a larger body [in pieces](crate::streaming), up to a limit of its own.
+    pub is_streamed: bool,
     /// Attaches the handler.
     pub handler: fn(actix_web::Route) -> actix_web::Route,
+}
+
+impl Entry {
+    /// Marks an entry whose handler receives files.
+    #[must_use]
+    pub const fn streamed(mut self) -> Self {
+        self.is_streamed = true;
+        self
+    }
 }
 
 /// The method and the path of an entry.

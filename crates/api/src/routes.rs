@@ -6,7 +6,6 @@
 //! The first path that matches wins, so a fixed segment is listed before a parameter in the same place.
 
 use escapement_domain::agent::protocol::MESSAGE_BYTES_MAX;
-use escapement_domain::task::parameter_kinds::FILE_BYTES_MAX;
 use escapement_security::Permission::{
     Audit, AuditAllTenants, ChangeTasks, CreateTasks, DrainAgents, ManageAgents, ManageCalendars,
     ManageCluster, ManageHooks, ManageLegalHolds, ManageLimits, ManageNotifications, ManageQueues,
@@ -54,6 +53,7 @@ macro_rules! operation {
             }}),
             access: $access,
             body_bytes_max: $body_bytes_max,
+            is_streamed: false,
             handler: |route| attach(route, $module::$handler),
         }
     };
@@ -86,7 +86,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(by_name::plan, token(CreateTasks, Tasks)),
     operation!(by_name::run, token(OperateTasks, Tasks)),
     operation!(by_name::run_many, token(OperateTasks, Tasks)),
-    operation!(task_files::upload_by_name, token(OperateTasks, Tasks), FILE_BYTES_MAX),
+    operation!(task_files::upload_by_name, token(OperateTasks, Tasks)).streamed(),
     operation!(tasks::get, token(Read, Task)),
     operation!(tasks::update, token(ChangeTasks, Task)),
     operation!(tasks::delete, token(ChangeTasks, Task)),
@@ -98,7 +98,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(changes::undo, token(Read, Closed)),
     operation!(tasks::run, token(OperateTasks, Task)),
     operation!(tasks::run_many, token(OperateTasks, Task)),
-    operation!(task_files::upload, token(OperateTasks, Task), FILE_BYTES_MAX),
+    operation!(task_files::upload, token(OperateTasks, Task)).streamed(),
     operation!(tasks::pause, token(OperateTasks, Task)),
     operation!(tasks::resume, token(OperateTasks, Task)),
     operation!(tasks::next, token(Read, Task)),
@@ -147,6 +147,8 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(secrets::delete, token(ManageSecrets, Closed)),
     operation!(api_keys::list, token(ManageTokens, Closed)),
     operation!(api_keys::create, token(ManageTokens, UnlimitedKeysOnly)),
+    operation!(api_keys::rotate, token(ManageTokens, UnlimitedKeysOnly)),
+    operation!(api_keys::confirm, token(ManageTokens, Closed)),
     operation!(api_keys::revoke, token(ManageTokens, Closed)),
     operation!(grants::list, token(ManageTokens, Closed)),
     operation!(grants::put, token(ManageTokens, UnlimitedKeysOnly)),
@@ -262,7 +264,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(leasing::output, token(Work, QueueWork)),
     operation!(leasing::progress, REPORT),
     operation!(leasing::complete, REPORT),
-    operation!(files::complete, REPORT, files::FORM_BYTES_MAX),
+    operation!(files::complete, REPORT).streamed(),
     operation!(approvals::list, token(Read, Tasks)),
     operation!(approvals::get, token(Read, Execution)),
     // The step names the role that decides it, so the service checks that.

@@ -110,7 +110,7 @@ pub fn verify_against_checkpoint(archive: &Archive, checkpoint: &Checkpoint) -> 
             archive.chains_of(name).filter(|other| archive.is_copy(tenant) || archive.is_deleted(*other));
         matched += match chain.matches(archive, tenant) {
             Err(_) if others.any(|other| matches!(chain.matches(archive, other), Ok(true))) => 1,
-            outcome => usize::from(outcome?),
+            outcome => usize::from(outcome? || chain.is_empty_copy()),
         };
     }
     Ok(matched)
@@ -132,10 +132,14 @@ impl CheckpointChain {
             Some(found) => Err(self.rewritten(found)),
             // Events pruned since then are covered by the hashes of later events.
             None if sequence < begin.sequence => Ok(false),
-            // An arrival that has copied nothing has no files.
-            None if self.events == 0 && original_of(&self.tenant).is_some() => Ok(false),
+            None if self.is_empty_copy() => Ok(false),
             None => Err(self.rewritten("nothing".into())),
         }
+    }
+
+    /// Whether it is an arrival that has copied nothing. That has no files, and nothing to verify.
+    fn is_empty_copy(&self) -> bool {
+        self.events == 0 && original_of(&self.tenant).is_some()
     }
 
     fn rewritten(&self, found: String) -> AuditError {

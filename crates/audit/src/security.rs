@@ -39,6 +39,18 @@ pub(crate) fn security_data(event: &SecurityEvent) -> Value {
         SecurityEvent::ApiKeyRevoked { name, .. } | SecurityEvent::ApiKeyUsed { name, .. } => {
             json!({ "api_key": name })
         }
+        SecurityEvent::ApiKeyRotated { name, expires_at, overlap_until, .. } => {
+            json!({ "api_key": name, "expires_at": instant(*expires_at), "overlap_until": overlap_until.to_string() })
+        }
+        SecurityEvent::ApiKeysSuspended { names, cause, kept, .. } => {
+            let subject = cause.user();
+            let cause = if subject.is_some() { "user_disabled" } else { "restore" };
+            json!({ "api_keys": names, "cause": cause, "subject": subject, "kept": kept })
+        }
+        SecurityEvent::ApiKeysResumed { names, subject, .. } => {
+            json!({ "api_keys": names, "subject": subject })
+        }
+        SecurityEvent::ApiKeysConfirmed { names, .. } => json!({ "api_keys": names }),
         SecurityEvent::UserDisabled { subject, .. } | SecurityEvent::UserEnabled { subject, .. } => {
             json!({ "subject": subject })
         }
@@ -47,6 +59,9 @@ pub(crate) fn security_data(event: &SecurityEvent) -> Value {
             json!({ "grant": name, "subject": grant.subject, "role": grant.role, "labels": grant.labels })
         }
         SecurityEvent::Noted { activity, .. } => activity_data(activity),
+        SecurityEvent::SignedOut { session, .. } => {
+            json!({ "signed_in_at": session.id.began_at.to_string() })
+        }
         SecurityEvent::TokenRevoked { id, expires_at, .. } => {
             json!({ "jti": id, "expires_at": instant(*expires_at) })
         }

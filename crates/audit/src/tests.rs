@@ -47,6 +47,7 @@ fn definition() -> Definition {
         body: Some("{\"suite\":7}".into()),
         completion: Completion::Response,
         junit: false,
+        secrets_in_artifacts: Vec::new(),
     });
     Definition {
         kind: Kind::TestExecution,
@@ -87,7 +88,7 @@ impl Driver {
         let mut definition = definition();
         // Names are unique.
         if id != 1 {
-            definition.name = format!("{} {id}", definition.name);
+            definition.name = format!("{} {id}", definition.name.unscoped()).into();
         }
         let task = NewTask {
             task: TaskId(id),

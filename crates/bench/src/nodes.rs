@@ -122,6 +122,8 @@ impl Nodes {
         let mut text =
             format!("[cluster]\nname = \"{name}\"\n\n[security]\njwt_key_file = {}\n", quoted(&key));
         text.push_str("\n[execution]\negress_allow = [\"127.0.0.0/8\"]\n");
+        // The benchmark must also run on a kernel without Landlock.
+        text.push_str("sandbox = false\n");
         text.push_str(&format!("process_allow = [\"{}\"]\n", super::programs::PROGRAM));
         if let Some(slots) = slots {
             text.push_str(&format!("slots = {slots}\n"));

@@ -13,7 +13,7 @@ use escapement_documents::tasks::changed_fields;
 use escapement_responses::List;
 use escapement_responses::changes::{ChangePart, RecordedChange, Undo};
 
-use crate::tasks::files::action_difference::definition_difference;
+use crate::tasks::files::action_difference::{definition_difference, mask_note};
 use crate::tasks::task_ref::TaskRef;
 
 const UNDO_TIMEOUT: Duration = Duration::from_secs(120);
@@ -122,6 +122,7 @@ fn differences(parts: &[ChangePart]) -> String {
             );
         }
     }
+    lines.extend(mask_note(&lines));
     lines.iter().map(|line| visible(line) + "\n").collect()
 }
 

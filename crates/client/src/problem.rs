@@ -119,6 +119,9 @@ impl Problem {
             409 if self.code == "owner_disabled" => {
                 "see who is disabled with `user disabled`, and give their tasks another owner with `user transfer`"
             }
+            409 if self.code == "key_owns_tasks" => {
+                "add `--transfer-to OWNER` or `--stop-tasks`; to replace only the key's secret, use `escapement token rotate NAME`"
+            }
             409 if self.code == "task_awaited" => {
                 "`task show ID` shows each; delete them first, or change their triggers and calls"
             }

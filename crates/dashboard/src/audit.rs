@@ -237,7 +237,7 @@ async fn changes(visitor: &Visitor, caller: &Caller, record: &Record) -> Result<
 
     let mut text = String::new();
     if before.name != after.name {
-        text = format!(", which was called `{}`", before.name);
+        text = format!(", which was called `{}`", caller.name_in(&before));
         before.name.clone_from(&after.name);
     }
     let fields: Vec<_> = differences(visitor, &before, &after).into_iter().map(|it| it.what).collect();

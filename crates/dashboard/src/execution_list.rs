@@ -77,7 +77,7 @@ pub(crate) fn task_name(visitor: &Visitor, id: TaskId) -> String {
 
 /// Whether it is a run whose open steps all wait. The API calls that `running`.
 fn is_blocked(visitor: &Visitor, row: &ExecutionRow) -> bool {
-    row.status == Status::Running && visitor.call.service.task_service().wait_reason(row.id).is_some()
+    row.status == Status::Running && visitor.call.service.task_service().has_wait_reason(row.id)
 }
 
 pub(crate) fn status_icon(visitor: &Visitor, row: &ExecutionRow) -> StatusIcon {
@@ -241,8 +241,11 @@ pub(crate) async fn rows_of(
 
 fn listed(visitor: &Visitor, row: &ExecutionRow, steps: &StepSummary) -> ListedExecution {
     let service = &visitor.call.service;
-    let detail =
-        service.task_service().wait_reason(row.id).or_else(|| steps.text()).unwrap_or_else(|| error_of(row));
+    let detail = service
+        .task_service()
+        .wait_reason(&visitor.caller, row.id)
+        .or_else(|| steps.text())
+        .unwrap_or_else(|| error_of(visitor.names(), row));
     ListedExecution {
         id: row.id.to_string(),
         name: task_name(visitor, row.task),

@@ -5,15 +5,15 @@
 //! and repeats its response. If the repetition reaches another node, the commands' idempotency keys keep it from
 //! taking effect. A request without a key is handled as it comes.
 
+mod files;
 mod submissions;
 
-use std::convert::Infallible;
 use std::fmt::Write as _;
 
 use actix_web::dev::{Payload, Service as _, ServiceRequest, ServiceResponse};
 use actix_web::error::PayloadError;
 use actix_web::http::StatusCode;
-use actix_web::http::header::{CONTENT_TYPE, HeaderMap};
+use actix_web::http::header::HeaderMap;
 use actix_web::web::Bytes;
 use actix_web::{Error, HttpMessage as _, HttpRequest};
 use base64::Engine as _;
@@ -21,7 +21,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use escapement_api::middleware::entry::Shared;
 use escapement_api::problem::Problem;
 use escapement_api::request::Content;
-use escapement_api::router::HandlerService;
+use escapement_api::router::{HandlerService, matched};
+use escapement_api::streaming::form_boundary;
 use escapement_domain::command::Idempotency;
 use escapement_domain::record::Hash;
 use escapement_security::Principal;
@@ -29,6 +30,7 @@ use escapement_service::{FormCommands, fingerprint};
 use futures::{StreamExt as _, stream};
 use percent_encoding::percent_decode;
 
+pub(crate) use self::files::{ChosenFile, FormWithFiles, ReceivedForm};
 use self::submissions::Remembered;
 pub(crate) use self::submissions::Submissions;
 use crate::frame::PageError;
@@ -96,8 +98,12 @@ pub(crate) async fn submit(
 
 /// Reads the body and hands it back to the request. Returns a hash of each field if the form has a key.
 async fn take_keyed_fields(request: &mut ServiceRequest) -> Result<Option<Vec<String>>, Error> {
-    let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let boundary = content_type.and_then(|kind| multer::parse_boundary(kind).ok());
+    let takes_files = matched(request.request())
+        .is_some_and(|resource| resource.routes.iter().any(|route| route.entry.is_streamed));
+    if takes_files && let Some(boundary) = form_boundary(request.headers()) {
+        return files::receive(request, boundary).await;
+    }
+
     let body = match request.extract::<Content>().await {
         Ok(body) => body.into_bytes(),
         // The handler knows its limit, and can return its form.
@@ -107,10 +113,6 @@ async fn take_keyed_fields(request: &mut ServiceRequest) -> Result<Option<Vec<St
         }
         Err(error) => return Err(error),
     };
-    if let Some(boundary) = boundary {
-        request.set_payload(Payload::from(body.clone()));
-        return Ok(keyed_parts(body, boundary).await);
-    }
 
     // Handlers refuse unknown fields, and tell a button from a form by its empty body.
     let is_key = |field: &[u8]| percent_decode(field).take_while(|byte| *byte != b'=').eq(KEY_FIELD.bytes());
@@ -118,19 +120,6 @@ async fn take_keyed_fields(request: &mut ServiceRequest) -> Result<Option<Vec<St
     let (keys, others): (Vec<&[u8]>, Vec<&[u8]>) = fields.partition(|field| is_key(field));
     request.set_payload(Payload::from(Bytes::from(others.join(&b'&'))));
     Ok((!keys.is_empty()).then(|| vec![Hash::of(&body).to_string()]))
-}
-
-/// Hashes the parts of a form with files, because a browser chooses another boundary for each request.
-async fn keyed_parts(body: Bytes, boundary: String) -> Option<Vec<String>> {
-    let mut parts = multer::Multipart::new(stream::iter([Ok::<_, Infallible>(body)]), boundary);
-    let mut hashes = Vec::new();
-    let mut has_key = false;
-    while let Some(part) = parts.next_field().await.ok()? {
-        has_key |= part.name() == Some(KEY_FIELD);
-        hashes.push(format!("{:?} {:?}", part.name(), part.file_name()));
-        hashes.push(Hash::of(&part.bytes().await.ok()?).to_string());
-    }
-    has_key.then_some(hashes)
 }
 
 /// The identity of a signed-in user's submission. It is stored in the log, but the page's key is not, so that it

@@ -20,6 +20,7 @@ use escapement_api::problem::Problem;
 use escapement_api::request::Call;
 use escapement_domain::command::Idempotency;
 use escapement_security::{Permission, Role};
+use escapement_service::access::ScopedNames;
 use escapement_service::{Caller, ServiceError, TaskView};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -97,6 +98,11 @@ pub(crate) struct Visitor {
 }
 
 impl Visitor {
+    /// Names and stored texts as the user may see them.
+    pub(crate) fn names(&self) -> ScopedNames<'_> {
+        self.call.service.names_for(&self.caller)
+    }
+
     /// Renders a page.
     pub(crate) fn show(&self, page: &impl Template) -> HttpResponse {
         self.render_with_status(StatusCode::OK, page)

@@ -187,7 +187,7 @@ fn quota_rows(view: &QuotaView) -> impl Iterator<Item = (&'static str, u64, u64)
         ("All tasks", view.tasks, quota.tasks.map(u64::from)),
         ("Executions started this minute", begun, quota.fires_per_minute.map(u64::from)),
         ("Unfinished executions", view.open_executions, quota.open_executions.map(u64::from)),
-        ("Event storage in bytes", view.stored_bytes, quota.stored_bytes),
+        ("Events and uploaded files in bytes", view.stored_bytes, quota.stored_bytes),
     ];
     rows.into_iter().filter_map(|(name, used, limit)| Some((name, used, limit?)))
 }

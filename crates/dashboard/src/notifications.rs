@@ -12,9 +12,7 @@ use escapement_domain::notification::Delivery;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::notifications::Destination;
 use escapement_security::Permission;
-use escapement_service::notifications::{
-    Channel, DeliveryWarning, DestinationView, IncidentView, Rule, UndeliveredView,
-};
+use escapement_service::notifications::{Channel, DestinationView, IncidentView, Rule, UndeliveredView};
 use escapement_service::{Caller, Consistency, NotificationView, ProblemView, ServiceError};
 
 use super::confirm::Confirmation;
@@ -32,9 +30,6 @@ const UNDELIVERED_ROWS_MAX: usize = 20;
 const INCIDENT_ROWS_MAX: usize = 10;
 /// The notifications on one page.
 const NOTIFICATIONS_MAX: usize = 8;
-/// The value of the parameter `warning` with which the page shows [`DeliveryWarning::PasswordInClearText`]
-/// after a test.
-const CLEAR_TEXT_WARNING: &str = "clear-text-password";
 
 #[derive(Template)]
 #[template(path = "notifications.html")]
@@ -46,7 +41,6 @@ struct NotificationsPage {
     /// The address of the list that is paged: the notifications, or the undelivered messages of one.
     list: String,
     may_manage: bool,
-    warning: Option<DeliveryWarning>,
     notifications: Vec<NotificationRow>,
 }
 
@@ -271,7 +265,6 @@ async fn page(visitor: &Visitor) -> Result<NotificationsPage, PageError> {
         (_, 0, _) => counted(open, "open incident", "open incidents"),
         _ => format!("{} a failing destination", counted(failing, "notification has", "notifications have")),
     };
-    let warns = visitor.call.parameters()?.text("warning").is_some_and(|name| name == CLEAR_TEXT_WARNING);
     let tested = visitor.call.parameters()?.text("tested");
     let tested = tested.filter(|name| found.iter().any(|view| &*view.name == name.as_str()));
     let notice =
@@ -295,7 +288,6 @@ async fn page(visitor: &Visitor) -> Result<NotificationsPage, PageError> {
         pager,
         list: "/notifications".into(),
         may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
-        warning: warns.then_some(DeliveryWarning::PasswordInClearText),
         notifications,
     };
     let Some(name) = chosen else { return Ok(shrunk(page, NotificationsPage::shrink)) };
@@ -373,11 +365,8 @@ fn describe_channel(channel: &Channel) -> String {
 pub(crate) async fn test(visitor: Visitor) -> Page {
     let name = visitor.call.segment("name");
     let service = visitor.call.service.notification_service();
-    match service.test_notification_with_warning(&visitor.caller, name).await {
-        Ok(None) => Ok(see_other(&format!("/notifications?tested={name}"))),
-        Ok(Some(DeliveryWarning::PasswordInClearText)) => {
-            Ok(see_other(&format!("/notifications?warning={CLEAR_TEXT_WARNING}")))
-        }
+    match service.test_notification(&visitor.caller, name).await {
+        Ok(()) => Ok(see_other(&format!("/notifications?tested={name}"))),
         Err(error @ ServiceError::NotTaken { .. }) => {
             let notice = Notice::new(format!("The test of `{name}` failed"), vec![error.to_string()]);
             Ok(notice.show_on("/notifications", visitor.call.request()))
@@ -516,7 +505,6 @@ mod tests {
             pager: Pager { parameter: "page", page: 1, pages: 1 },
             list: String::new(),
             may_manage: true,
-            warning: None,
             notifications: (0..NOTIFICATIONS_MAX).map(row).collect(),
         };
         let html = shrunk(page, NotificationsPage::shrink).render().expect("a page");

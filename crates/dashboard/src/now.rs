@@ -234,7 +234,7 @@ async fn open_sections(visitor: &Visitor, now: Timestamp) -> Result<[OpenSection
     let query = ExecutionQuery::newest(RUNNING_INSPECTED_MAX);
     let started = executions.executions_by_status(caller, &query, &[Status::Running]).await?.items;
     let (mut waiting, running): (Vec<Row>, Vec<Row>) =
-        started.into_iter().partition(|row| service.task_service().wait_reason(row.id).is_some());
+        started.into_iter().partition(|row| service.task_service().has_wait_reason(row.id));
     let blocked = waiting.len();
     waiting.extend(
         executions
@@ -269,7 +269,7 @@ async fn median_duration(visitor: &Visitor, task: TaskId) -> Result<Option<Span>
 
 async fn open_execution(visitor: &Visitor, row: &Row, now: Timestamp) -> Result<OpenExecutionRow, PageError> {
     let service = &visitor.call.service;
-    if let Some(reason) = service.task_service().wait_reason(row.id) {
+    if let Some(reason) = service.task_service().wait_reason(&visitor.caller, row.id) {
         return Ok(OpenExecutionRow {
             id: row.id.to_string(),
             name: task_name(visitor, row.task),

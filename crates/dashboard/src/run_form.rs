@@ -1,27 +1,22 @@
 //! Starts a task manually, with a form for its hosts and parameters.
 
-use std::convert::Infallible;
-
 use actix_web::http::StatusCode;
-use actix_web::http::header::CONTENT_TYPE;
-use actix_web::web::{Bytes, Form, Payload};
-use actix_web::{FromRequest as _, HttpRequest};
+use actix_web::web::{Form, Payload};
+use actix_web::{FromRequest as _, HttpMessage as _, HttpRequest};
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_api::request::Content;
-use escapement_api::router::BODY_BYTES_MAX;
 use escapement_documents::tasks::{host_terms, is_required_parameter, typed_value};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::json::Json;
-use escapement_domain::task::parameter_kinds::{FILE_BYTES_MAX, ParameterKind};
+use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::task::parameters::Parameter;
 use escapement_formats::json::{self, ValidationError, read};
 use escapement_responses::tasks::uploaded_file::UploadedFile;
 use escapement_service::{ServiceError, TaskView};
-use futures::stream;
 use serde_json::Value;
 
 use super::formatting::counted;
+use super::forms::{ChosenFile, FormWithFiles, ReceivedForm};
 use super::frame::{Frame, Page, Visitor, see_other};
 use super::hosts::condition;
 
@@ -33,17 +28,8 @@ const HOSTS_INPUT: &str = "parameter..on";
 const PREVIEW_BUTTON: &str = "parameter..preview";
 const HOSTS_SHOWN_MAX: usize = 100;
 const LOST_VALUE: &str = "enter it again: secret values and files are never sent back to the browser";
-/// A form with all its files.
-pub(crate) const FORM_BYTES_MAX: usize = FILE_BYTES_MAX + BODY_BYTES_MAX;
 
 type Entries = Vec<(String, String)>;
-
-/// A file in a form.
-struct ChosenFile {
-    parameter: String,
-    name: String,
-    content: Bytes,
-}
 
 #[derive(Template)]
 #[template(path = "run_form.html")]
@@ -257,10 +243,10 @@ async fn page(
     let inputs =
         parameters.map(|(name, parameter)| ParameterInput::new(name, parameter, entered, &mut errors));
     let page = RunFormPage {
-        frame: Frame::new("Tasks", format!("Run {}", task.definition.name), visitor),
+        frame: Frame::new("Tasks", format!("Run {}", task.name), visitor),
         id: task.id,
         inputs: inputs.collect(),
-        name: task.definition.name,
+        name: task.name,
         description: task.definition.description,
         hosts,
         errors: errors.into_iter().map(|error| error.detail).collect(),
@@ -274,51 +260,28 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
 }
 
 /// Reads a form with or without files.
-async fn read_form(request: &HttpRequest, payload: Payload) -> Result<(Entries, Vec<ChosenFile>), String> {
-    let payload = &mut payload.into_inner();
-    let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let Some(boundary) = content_type.and_then(|kind| multer::parse_boundary(kind).ok()) else {
-        return match Form::<Entries>::from_request(request, payload).await {
-            Ok(form) => Ok((form.into_inner(), Vec::new())),
-            // A button without inputs may send no body at all.
-            Err(error) if error.as_response_error().status_code() == StatusCode::UNSUPPORTED_MEDIA_TYPE => {
-                Ok(Default::default())
-            }
-            Err(error) => Err(error.to_string()),
-        };
-    };
-
-    let body = Content::from_request(request, payload).await;
-    let body =
-        body.map_err(|error| format!("{error}; its files may have {} MiB together", FILE_BYTES_MAX >> 20))?;
-    let mut parts = multer::Multipart::new(stream::iter([Ok::<_, Infallible>(body.into_bytes())]), boundary);
-    let mut entered = Entries::new();
-    let mut files = Vec::new();
-    while let Some(part) = parts.next_field().await.map_err(|error| error.to_string())? {
-        let input = part.name().unwrap_or_default().to_owned();
-        let file_name = part.file_name().map(str::to_owned);
-        let content = part.bytes().await.map_err(|error| error.to_string())?;
-        match file_name.zip(input.strip_prefix(INPUT_PREFIX)) {
-            // An input without a file has an empty name.
-            Some((name, _)) if name.is_empty() => entered.push((input, String::new())),
-            Some((name, parameter)) => {
-                files.push(ChosenFile { parameter: parameter.to_owned(), name, content })
-            }
-            None if content.len() > BODY_BYTES_MAX => return Err(format!("`{input}` is too long")),
-            None => entered.push((input, String::from_utf8_lossy(&content).into_owned())),
-        }
+async fn read_form(request: &HttpRequest, payload: Payload) -> Result<ReceivedForm, String> {
+    let with_files = request.extensions_mut().remove::<FormWithFiles>();
+    if let Some(form) = with_files {
+        return form.map_err(|problem| problem.detail().to_owned());
     }
-    Ok((entered, files))
+    match Form::<Entries>::from_request(request, &mut payload.into_inner()).await {
+        Ok(form) => Ok(ReceivedForm { texts: form.into_inner(), files: Vec::new() }),
+        // A button without inputs may send no body at all.
+        Err(error) if error.as_response_error().status_code() == StatusCode::UNSUPPORTED_MEDIA_TYPE => {
+            Ok(ReceivedForm::default())
+        }
+        Err(error) => Err(format!("cannot read the form: {error}")),
+    }
 }
 
 /// Starts the task. If it [needs its form](needs_form), other buttons lead there.
 pub(crate) async fn start(visitor: Visitor, request: HttpRequest, payload: Payload) -> Page {
     let service = visitor.call.service.task_service();
     let task = service.task(&visitor.caller, visitor.call.task()?).await?;
-    let (entered, files) = match read_form(&request, payload).await {
+    let ReceivedForm { texts: entered, files } = match read_form(&request, payload).await {
         Ok(form) => form,
-        Err(error) => {
-            let detail = format!("cannot read the form: {error}");
+        Err(detail) => {
             return page(
                 &visitor,
                 task,
@@ -335,12 +298,27 @@ pub(crate) async fn start(visitor: Visitor, request: HttpRequest, payload: Paylo
         return page(&visitor, task, &entered, Vec::new()).await;
     }
 
+    // No file is kept unless all are accepted.
+    let mut accepted = Vec::new();
+    let mut errors = Vec::new();
+    for ChosenFile { input, name, content } in files {
+        let Some(parameter) = input.strip_prefix(INPUT_PREFIX) else { continue };
+        match content {
+            Err(ServiceError::Invalid { faults }) => {
+                let pointer = format!("/parameters/{parameter}");
+                errors
+                    .extend(faults.into_iter().map(|it| ValidationError { pointer: pointer.clone(), ..it }));
+            }
+            content => accepted.push((parameter.to_owned(), name, content?)),
+        }
+    }
+    if !errors.is_empty() {
+        return page(&visitor, task, &entered, errors).await;
+    }
+
     let mut uploads = Vec::new();
-    for ChosenFile { parameter, name, content } in files {
-        let upload = match service.upload_file(&visitor.caller, task.id, content).await {
-            Err(ServiceError::Invalid { faults }) => return page(&visitor, task, &entered, faults).await,
-            upload => upload?,
-        };
+    for (parameter, name, content) in accepted {
+        let upload = service.finish_upload(content).await?;
         let value = serde_json::to_string(&UploadedFile::new(&name, upload)).unwrap_or_default();
         uploads.push((parameter, Json::Plain(value)));
     }

@@ -112,7 +112,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let may_force = caller.may_operate_task(task.as_ref()).is_ok();
     let has_task = task.is_some();
     let may_edit = task.as_ref().is_some_and(|task| caller.may_change_task(task).is_ok());
-    let name = task.map_or_else(|| DELETED_TASK.into(), |task| task.definition.name);
+    let name = task.map_or_else(|| DELETED_TASK.into(), |task| task.name);
     let is_monitor = service.monitor_service().is_monitor(caller, row.task);
     // A monitor's result is the ping's body, which is also its output.
     let repeats_output = is_monitor && log.is_whole();
@@ -250,7 +250,9 @@ pub(crate) fn state(visitor: &Visitor, row: &ExecutionRow, expected_end: Option<
         row.progress.as_ref().map(|progress| format!(" {} %: {}", progress.percent, progress.message));
     match (row.status, lasted) {
         (Status::Succeeded, Some(lasted)) => format!(" after {lasted}."),
-        (Status::Running, _) if let Some(reason) = service.task_service().wait_reason(row.id) => {
+        (Status::Running, _)
+            if let Some(reason) = service.task_service().wait_reason(&visitor.caller, row.id) =>
+        {
             format!(": {reason}")
         }
         (Status::Running, Some(lasted)) if row.workflow.is_some() => format!(" for {lasted}."),
@@ -260,13 +262,15 @@ pub(crate) fn state(visitor: &Visitor, row: &ExecutionRow, expected_end: Option<
             format!(" for {lasted}, attempt {}{left}.{}", row.attempt, progress.unwrap_or_default())
         }
         (status, _) if !status.is_final() => {
-            let waits =
-                service.execution_service().standing(row.id).and_then(|standing| standing.waiting_for);
+            let waits = service
+                .execution_service()
+                .standing(&visitor.caller, row.id)
+                .and_then(|standing| standing.waiting_for);
             waits.map_or_else(String::new, |waits| format!(": {waits}"))
         }
         (_, lasted) => {
             let lasted = lasted.map(|lasted| format!(" after {lasted}")).unwrap_or_default();
-            match error_of(row) {
+            match error_of(visitor.names(), row) {
                 why if why.is_empty() => format!("{lasted}."),
                 why => format!("{lasted}: {why}"),
             }
@@ -312,7 +316,7 @@ fn cells(service: &Service, caller: &Caller, run: &ExecutionRow) -> Vec<String> 
         optional_cell(run.lateness_ms()),
         run.attempt.to_string(),
         optional_cell(run.attempts.last().map(|attempt| &attempt.worker)),
-        error_of(run),
+        error_of(service.names_for(caller), run),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! Dashboard sessions: a token in an `HttpOnly`, `SameSite=Strict` cookie.
+//! Dashboard sessions: a sealed token in an `HttpOnly`, `SameSite=Strict` cookie.
 
 use actix_web::error::InternalError;
 use actix_web::http::StatusCode;
@@ -14,7 +14,7 @@ use escapement_domain::activity::SignIn;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
-use super::frame::{Visitor, see_other, show, show_problem};
+use super::frame::{Page, Visitor, see_other, show, show_problem};
 use super::now;
 use super::refusals::requested_page;
 
@@ -123,9 +123,9 @@ pub(crate) async fn home(request: HttpRequest, shared: Data<Shared>) -> HttpResp
     let query = SignInQuery::of(&request);
     if let Some(code) = &query.once
         && let Some(token) = shared.admission.take_link_token(code)
-        && shared.admission.admit_session(&token, SignIn::Link, &request).is_ok()
+        && let Ok(session) = shared.admission.admit_session(&token, SignIn::Link, &request)
     {
-        return with_token(&shared, &request, &token, "/");
+        return with_token(&shared, &request, &session, "/");
     }
     match Visitor::extract(&request).await {
         Ok(_) if query.next.is_some() || query.again.is_some() => see_other(query.next().unwrap_or("/")),
@@ -154,7 +154,7 @@ pub(crate) async fn sign_in(
     let token = form.token.trim();
     let next = form.next.as_deref().and_then(local_page).unwrap_or("/");
     match shared.admission.admit_session(token, SignIn::Token, &request) {
-        Ok(()) => with_token(&shared, &request, token, next),
+        Ok(session) => with_token(&shared, &request, &session, next),
         Err(problem) if problem.status == StatusCode::TOO_MANY_REQUESTS => {
             show_problem(&problem, &SignInPage::new(&shared, problem.detail(), next))
         }
@@ -162,6 +162,12 @@ pub(crate) async fn sign_in(
     }
 }
 
-pub(crate) async fn sign_out(request: HttpRequest, shared: Data<Shared>) -> HttpResponse {
-    with_token(&shared, &request, "", "/")
+/// Ends the session. If that fails, the browser keeps its cookie, so that the user can try again.
+pub(crate) async fn sign_out(request: HttpRequest, shared: Data<Shared>) -> Page {
+    if let Ok(Visitor { caller, .. }) = Visitor::extract(&request).await
+        && let Some(session) = shared.admission.session_to_end(&caller.principal, &request)?
+    {
+        shared.service.access_service().sign_out(&caller, session).await?;
+    }
+    Ok(with_token(&shared, &request, "", "/"))
 }

@@ -236,6 +236,7 @@ impl<'a> Editor<'a> {
             .service
             .task_service()
             .preview(caller, &checked.definition, self.id(), FIRES)
+            .await
             .map_err(errors_of)?;
         let own_zone =
             definition_json(&checked.definition)["trigger"]["timezone"].as_str().map(str::to_owned);
@@ -263,7 +264,7 @@ impl<'a> Editor<'a> {
 
     /// A preview does not reach the state machine, which refuses a name that is taken.
     async fn namesake_warning(&self, name: &str) -> Option<String> {
-        if self.task.as_ref().is_some_and(|task| task.definition.name == name) {
+        if self.task.as_ref().is_some_and(|task| task.name == name) {
             return None;
         }
         let filter = TaskFilter { name: Some(name.into()), ..TaskFilter::default() };
@@ -286,21 +287,21 @@ impl<'a> Editor<'a> {
     async fn show(self, draft: Draft, mut errors: Vec<ValidationError>) -> Page {
         let visitor = self.visitor;
         let checked = self.check(&draft).await.ok();
-        let mut warnings = checked.as_ref().map_or_else(Vec::new, |checked| {
-            visitor.call.service.task_service().warnings(&visitor.caller, &checked.definition)
-        });
-        if self.hidden.contains_key("from") && draft.document.to_string().contains("***") {
-            warnings.push("Credentials that are shown as `***` were not copied. Enter them again.".into());
-        }
+        let mut warnings = match &checked {
+            Some(checked) => {
+                visitor.call.service.task_service().warnings(&visitor.caller, &checked.definition).await
+            }
+            None => Vec::new(),
+        };
         if let Some(checked) = &checked {
-            warnings.extend(self.namesake_warning(&checked.definition.name).await);
+            warnings.extend(self.namesake_warning(visitor.caller.name_in(&checked.definition)).await);
         }
         warnings.iter_mut().for_each(|warning| *warning = for_dashboard(warning));
         let reworded = |error: &ValidationError| visitor.zone.localize(&for_dashboard(&error.detail));
         errors.iter_mut().for_each(|error| error.detail = reworded(error));
         let status = if errors.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
         let first = |errors: Vec<ValidationError>| errors.first().map_or_else(String::new, reworded);
-        let title = self.task.as_ref().map_or("New task", |task| &task.definition.name);
+        let title = self.task.as_ref().map_or("New task", |task| &task.name);
         let page = FormPage {
             frame: Frame::new("Tasks", title, visitor),
             task: self.id(),
@@ -386,7 +387,8 @@ pub(crate) async fn new(visitor: Visitor) -> Page {
         None => Draft::fresh(editor.context()),
         Some(id) => {
             let source = visitor.call.service.task_service().task(&visitor.caller, id).await?;
-            let name = format!("{}-copy", source.definition.name);
+            source.require_exact()?;
+            let name = format!("{}-copy", source.name);
             editor.original = json_of(source)?;
             editor.hidden.insert("from".into(), id.to_string());
             let mut document = editor.original_document();
@@ -437,7 +439,7 @@ pub(crate) async fn save(visitor: Visitor, form: Form<Fields>) -> Page {
 
 pub(crate) async fn confirm_deletion(visitor: Visitor) -> Page {
     let task = changeable(&visitor).await?;
-    let name = &task.definition.name;
+    let name = &task.name;
     let items = dependent_names(&visitor, task.id, &BTreeSet::new());
     let (title, consequence, button) = if items.is_empty() {
         let loss = "The task never runs again, and its open executions are cancelled. This cannot be undone.";

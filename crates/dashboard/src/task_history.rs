@@ -29,6 +29,8 @@ struct HistoryPage {
     /// The current version.
     present: u32,
     may_change: bool,
+    /// Whether a version that it shows has masks.
+    is_masked: bool,
     rows: Vec<VersionRow>,
     /// The two compared versions and their differences.
     compared: Option<(u32, u32, Vec<Difference>)>,
@@ -133,17 +135,20 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         is_cut: false,
         changes: found.get(place + 1).map(|before| version_differences(&visitor, before, one)),
     };
+    let mut is_masked = found.iter().any(|it| !it.concealed.is_empty());
     let compared = match (from, to) {
         (Some(from), Some(to)) => {
             let old = version(&visitor, from).await?;
             let new = version(&visitor, to).await?;
+            is_masked |= !old.concealed.is_empty() || !new.concealed.is_empty();
             Some((from, to, version_differences(&visitor, &old, &new)))
         }
         _ => None,
     };
     let page = HistoryPage {
+        is_masked,
         may_change: caller.may_change_task(&task).is_ok(),
-        frame: Frame::new("Tasks", task.definition.name, &visitor),
+        frame: Frame::new("Tasks", task.name, &visitor),
         id,
         headline: match task.version {
             1 => "No changes".into(),

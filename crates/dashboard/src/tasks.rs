@@ -88,6 +88,8 @@ struct TaskPage {
     versions: Vec<VersionSummary>,
     runs: Vec<ExecutionListRow>,
     definition: Value,
+    /// Whether that has masks. The page has them for every visitor, and a download for none.
+    is_masked: bool,
     /// The lines of the definition as YAML, each split after its key.
     yaml: Vec<(String, String)>,
     is_definition_cut: bool,
@@ -181,8 +183,11 @@ impl ExecutionListRow {
         let title = row.title().unwrap_or_default();
         let parameters =
             parameter_values(row).into_iter().filter(|(_, value)| !title.contains(value.as_str()));
-        let why =
-            service.task_service().wait_reason(row.id).or(step_summary).unwrap_or_else(|| error_of(row));
+        let why = service
+            .task_service()
+            .wait_reason(&visitor.caller, row.id)
+            .or(step_summary)
+            .unwrap_or_else(|| error_of(visitor.names(), row));
         Self {
             id: row.id.to_string(),
             icon: status_icon(visitor, row),
@@ -205,34 +210,32 @@ fn split_key(line: &str) -> (String, String) {
     (key.to_owned(), rest.to_owned())
 }
 
-impl TaskPage {
-    /// The definition as people write it, with the names of the tasks that it calls.
-    fn written(&self, visitor: &Visitor) -> String {
-        let mut fields = self.definition.as_object().cloned().unwrap_or_default();
-        let steps = fields.get_mut("steps").and_then(Value::as_object_mut).into_iter().flatten();
-        for (_, step) in steps {
-            escapement_documents::tasks::written::rename_task_of_step(step, &|id| {
-                Some(task_name(visitor, id.parse().ok()?))
-            });
-        }
-        let order = minimal_steps(&self.definition);
-        lift_finally(&mut fields);
-        let lists = ["steps", "finally"].map(|key| (key, fields.remove(key)));
-        let mut text = yaml::write(&fields.into());
-        // A mapping would put the steps in alphabetical order.
-        for (key, steps) in lists.iter().filter_map(|(key, steps)| Some((key, steps.as_ref()?))) {
-            text.extend([key, ":\n"]);
-            for (name, step) in order.iter().filter_map(|(name, _)| Some((name, steps.get(name)?))) {
-                text.extend(
-                    yaml::write(&serde_json::json!({ name: step }))
-                        .lines()
-                        .flat_map(|line| ["  ", line, "\n"]),
-                );
-            }
-        }
-        text
+/// A minimal definition as people write it, with the names of the tasks that it calls.
+fn written(definition: &Value, visitor: &Visitor) -> String {
+    let mut fields = definition.as_object().cloned().unwrap_or_default();
+    let steps = fields.get_mut("steps").and_then(Value::as_object_mut).into_iter().flatten();
+    for (_, step) in steps {
+        escapement_documents::tasks::written::rename_task_of_step(step, &|id| {
+            Some(task_name(visitor, id.parse().ok()?))
+        });
     }
+    let order = minimal_steps(definition);
+    lift_finally(&mut fields);
+    let lists = ["steps", "finally"].map(|key| (key, fields.remove(key)));
+    let mut text = yaml::write(&fields.into());
+    // A mapping would put the steps in alphabetical order.
+    for (key, steps) in lists.iter().filter_map(|(key, steps)| Some((key, steps.as_ref()?))) {
+        text.extend([key, ":\n"]);
+        for (name, step) in order.iter().filter_map(|(name, _)| Some((name, steps.get(name)?))) {
+            text.extend(
+                yaml::write(&serde_json::json!({ name: step })).lines().flat_map(|line| ["  ", line, "\n"]),
+            );
+        }
+    }
+    text
+}
 
+impl TaskPage {
     fn shrink(&mut self) -> bool {
         self.grid.as_mut().is_some_and(RunGrid::shrink)
             || self.runs.drain(self.runs.len().div_ceil(2)..).count() > 0
@@ -242,7 +245,7 @@ impl TaskPage {
 
     /// Cuts the parts that grow with the definition.
     fn bounded(mut self, visitor: &Visitor) -> Self {
-        let mut text = self.written(visitor);
+        let mut text = written(&self.definition, visitor);
         self.is_definition_cut = cut_text(&mut text, SECTION_BYTES_MAX);
         let lines = count_within(
             text.lines().map(|line| LINE_MARKUP_BYTES + html_bytes(line)),
@@ -262,21 +265,25 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let requested_time = parameters.text("at").unwrap_or_default();
     let (wants_definition, wants_yaml) = (parameters.flag("definition"), parameters.flag("yaml"));
     parameters.finish()?;
-    let page = page(&visitor, requested_time).await?;
+    if !wants_definition && !wants_yaml {
+        return Ok(visitor.show(&page(&visitor, requested_time).await?.bounded(&visitor)));
+    }
+
+    let task = visitor.call.service.task_service().task(&visitor.caller, visitor.call.task()?).await?;
+    let mut definition = Value::from(minimal_fields(&definition_json(&task.definition), &defaults()));
+    let mut response = HttpResponse::Ok();
+    response.insert_header((CACHE_CONTROL, "no-store"));
     if wants_definition {
-        return Ok(HttpResponse::Ok()
-            .content_type("application/json")
-            .insert_header((CACHE_CONTROL, "no-store"))
-            .body(format!("{:#}", page.definition)));
+        // This is how a long definition is read, so it has the masks of the API, and says so as that does.
+        if task.is_masked {
+            definition["masked"] = true.into();
+        }
+        return Ok(response.content_type("application/json").body(format!("{definition:#}")));
     }
-    if wants_yaml {
-        return Ok(HttpResponse::Ok()
-            .content_type("application/yaml")
-            .insert_header((CONTENT_DISPOSITION, "attachment; filename=\"task.yaml\""))
-            .insert_header((CACHE_CONTROL, "no-store"))
-            .body(page.written(&visitor)));
-    }
-    Ok(visitor.show(&page.bounded(&visitor)))
+
+    task.require_exact()?;
+    response.insert_header((CONTENT_DISPOSITION, "attachment; filename=\"task.yaml\""));
+    Ok(response.content_type("application/yaml").body(written(&definition, &visitor)))
 }
 
 async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, PageError> {
@@ -288,7 +295,7 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
     let last = runs(visitor, id, EXECUTIONS).await?;
     let summaries = service.workflow_service().step_summaries(&visitor.caller, &last).await?;
     let mut masked = task.definition.clone();
-    conceal(&mut masked);
+    let is_masked = conceal(&mut masked) || task.is_masked;
     let definition = definition_json(&masked);
     let schedule_zone = definition["trigger"]["timezone"].as_str().map(str::to_owned);
     let definition = Value::from(minimal_fields(&definition, &defaults()));
@@ -321,7 +328,7 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         }
     }
     Ok(TaskPage {
-        frame: Frame::new("Tasks", task.definition.name.clone(), visitor),
+        frame: Frame::new("Tasks", task.name.clone(), visitor),
         id: id.to_string(),
         graph: super::task_steps::graph(visitor, &task),
         grid: RunGrid::of(visitor, &task, &last, &late).await,
@@ -355,6 +362,7 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         problem: problem(visitor, id),
         runs,
         definition,
+        is_masked,
         yaml: Vec::new(),
         may_start: visitor.caller.may_start_task(&task).is_ok(),
         may_operate: visitor.may_operate(&task),
@@ -371,7 +379,7 @@ async fn page(visitor: &Visitor, requested_time: String) -> Result<TaskPage, Pag
         deadline: deadline_sentence(&task.definition),
         loan: loan_sentences(&task, visitor.zone),
         description: task.definition.description,
-        name: task.definition.name,
+        name: task.name,
         is_definition_cut: false,
         more_labels: 0,
         pause: Pause::default(),

@@ -83,7 +83,7 @@ async fn page(visitor: &Visitor, mut entered: Entries, errors: &[ValidationError
 
     let rows = all.get(first..).unwrap_or_default();
     let page = fitted(|limit| ExemptionsPage {
-        frame: Frame::new("Tasks", format!("Quarantine of {}", task.definition.name), visitor),
+        frame: Frame::new("Tasks", format!("Quarantine of {}", task.name), visitor),
         task: &task,
         headline: &headline,
         may_operate,

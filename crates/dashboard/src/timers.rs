@@ -136,7 +136,7 @@ pub(crate) async fn of_task(visitor: Visitor) -> Page {
     };
     let now = visitor.call.service.now();
     Ok(visitor.show(&fitted(|limit| TaskTimersPage {
-        frame: Frame::new("Timers", format!("Timers of {}", task.definition.name), &visitor),
+        frame: Frame::new("Timers", format!("Timers of {}", task.name), &visitor),
         task: &task,
         headline: headline(summary.pending),
         summary,
@@ -175,7 +175,7 @@ pub(crate) async fn confirm_cancellation(visitor: Visitor) -> Page {
     let due = visitor.zone.day(timer.id().at).full;
     Ok(visitor.show(&Confirmation {
         frame: Frame::new("Timers", format!("Cancel the timer {key}?"), &visitor),
-        consequence: format!("It will not start {} on {due}.", task.definition.name),
+        consequence: format!("It will not start {} on {due}.", task.name),
         items: Vec::new(),
         button: "Cancel timer",
         action: format!("{back}/cancel"),

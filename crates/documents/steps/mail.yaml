@@ -6,7 +6,7 @@ inputs:
     type: string
     minLength: 1
     literal: true
-    description: "`smtps://USER:PASSWORD@HOST` or `smtp://HOST:PORT`, which uses STARTTLS if it is offered. `?tls=` can be `required`, `unverified` or `off`"
+    description: "`smtps://USER:PASSWORD@HOST` or `smtp://HOST:PORT`, which uses STARTTLS if it is offered, and with a password requires it. `?tls=` can be `required`, `unverified` or `off`"
   from: {type: string, minLength: 3, description: "The sender, such as `Reports <reports@example.com>`"}
   to: {type: array, minItems: 1, description: "The recipients, each as one address"}
   cc: {type: array, default: [], description: Further recipients}
@@ -91,10 +91,12 @@ script: |
   url=${INPUT_SERVER%%\?*} query=${INPUT_SERVER#"$url"}
   [[ $url == smtp://* || $url == smtps://* ]] || fail 'server: expected a URL that begins with smtp:// or smtps://'
   # These mean the same as for the mail of notifications, and have the same ports.
+  starttls=--ssl
+  [[ $url != *:*:*@* ]] || starttls=--ssl-reqd
   case $query in
-    '') options+=(--ssl); [[ $url == smtps://* || $url == *:*:*@* ]] || options+=(--insecure) ;;
+    '') options+=("$starttls"); [[ $url == smtps://* || $url == *:*:*@* ]] || options+=(--insecure) ;;
     '?tls=required') options+=(--ssl-reqd) port=587 ;;
-    '?tls=opportunistic') options+=(--ssl) port=587 ;;
+    '?tls=opportunistic') options+=("$starttls") port=587 ;;
     '?tls=unverified') options+=(--ssl-reqd --insecure) ;;
     '?tls=off') ;;
     *) fail 'server: expected no query, or ?tls= with required, opportunistic, unverified or off' ;;
@@ -105,5 +107,9 @@ script: |
   # The URL has the password, so it is no argument. Without a path, curl would greet the server with the file's name.
   url=${url//\\/\\\\}/$HOSTNAME
   printf 'url = "%s"\n' "${url//\"/\\\"}" |
-    curl --disable --config - --globoff --silent --show-error --connect-timeout 30 --crlf --upload-file "$message" "${options[@]}"
+    curl --disable --config - --globoff --silent --show-error --connect-timeout 30 --crlf --upload-file "$message" "${options[@]}" || {
+      status=$?
+      [ $status != 64 ] || fail 'the server does not offer STARTTLS; add ?tls=off to send the mail and any password in clear text'
+      exit $status
+    }
   echo "the server has accepted the mail"

@@ -4,7 +4,7 @@ description: |
   A cancellation or a timeout sends it SIGTERM, and SIGKILL five seconds later. The other host needs `sh`, and for files `head` and `tar`.
 inputs:
   host: {type: string, minLength: 1, description: "`USER@HOST`, or `ssh://USER@HOST:PORT`"}
-  key: {type: string, default: "", description: "A private key without a passphrase, as `{{secrets.NAME}}`. Without it, the keys of the job's user"}
+  key: {type: string, default: "", credential: true, description: "A private key without a passphrase, as `{{secrets.NAME}}`. Without it, the keys of the job's user"}
   known_hosts: {type: string, default: "", description: "The accepted host keys, as `ssh-keyscan HOST` prints them. Without it, those of the job's user"}
   env: {type: object, default: {}, description: Variables of the script. They are on no command line}
   files: {type: array, default: [], description: "Files or directories to copy, which keep their names"}

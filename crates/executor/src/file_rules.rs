@@ -11,6 +11,8 @@ use super::user::ProgramUser;
 pub const NO_SANDBOX_FACT: &str = "sandbox_error";
 /// The `PATH` of programs on a host without `execution.path`.
 pub(crate) const STANDARD_PATH: &str = "/usr/local/bin:/usr/bin:/bin";
+const TURN_SANDBOX_OFF: &str =
+    "to run programs unconfined, set `sandbox = false` in a node's [execution], or remove it from an agent's";
 
 /// A host's rules for files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +57,13 @@ impl Default for Sandbox {
 }
 
 impl Sandbox {
+    /// The sandbox of a node whose configuration names none: the system's programs, shared memory and the network.
+    #[must_use]
+    pub fn standard() -> Self {
+        let read = ["/usr", "/bin", "/lib", "/etc", "/proc"].map(PathBuf::from).into();
+        Self { read, write: vec!["/dev/shm".into()], network: true }
+    }
+
     /// The paths that programs may read.
     pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
         self.read.iter().chain(&self.write)
@@ -117,9 +126,9 @@ impl FileRules {
     /// A message, if it is not among `users` or the sandbox would defeat it.
     pub fn parse_setuid_user(&self, text: &str, users: &[ProgramUser]) -> Result<ProgramUser, String> {
         if self.sandbox.is_some() {
-            return Err(
-                "no program can gain privileges under execution.sandbox; remove one of the two".into()
-            );
+            return Err(format!(
+                "no program can gain privileges under execution.sandbox; {TURN_SANDBOX_OFF}"
+            ));
         }
         ProgramUser::among(text, users)
     }
@@ -130,13 +139,12 @@ impl FileRules {
     /// A message that says why no program runs, and the remedy.
     pub fn check_enforceable(&self) -> Result<(), String> {
         self.sandbox.as_ref().map_or(Ok(()), check_sandbox_support).map_err(|reason| {
-            format!("no program runs on this host, because its kernel cannot enforce execution.sandbox: {reason}; to run programs unconfined, remove the setting")
+            format!("no program runs on this host, because its kernel cannot enforce execution.sandbox: {reason}; {TURN_SANDBOX_OFF}")
         })
     }
 
-    /// What is wrong with these rules on this machine.
-    #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
+    /// The settings that have no effect on this machine.
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let in_sandbox = self.sandbox.iter().flat_map(Sandbox::paths).map(|path| ("sandbox", path));
         let listed =
             in_sandbox.chain(self.artifact_directories.iter().map(|path| ("artifact_directories", path)));
@@ -157,8 +165,7 @@ impl FileRules {
                 .to_owned()
         });
 
-        let mut warnings: Vec<String> =
-            self.check_enforceable().err().into_iter().chain(problems).chain(defeated).collect();
+        let mut warnings: Vec<String> = problems.chain(defeated).collect();
         for directory in &self.path {
             if let Err(problem) = self.check_searchable(directory) {
                 warnings

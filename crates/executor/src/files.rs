@@ -1,10 +1,11 @@
 //! Stores the files of one attempt, whether a program, a target or a worker delivers them, and applies its test
 //! reports to its outcome.
 //!
-//! Invariant: an artifact is listed only if its content is durable. Does not contain: where the files come from.
+//! Invariants: an artifact is listed only if its content is durable. Bytes are searched for secrets before they are written.
+//! Does not contain: where the files come from.
 
 use bytes::Bytes;
-use escapement_actors::ports::{ArtifactWriter, AttemptEnd, AttemptFailure, Finished};
+use escapement_actors::ports::{ArtifactWriter, AttemptEnd, AttemptFailure, AttemptOrder, Finished};
 use escapement_boxed::boxed;
 use escapement_domain::execution::artifact::{self, Artifact};
 use escapement_domain::execution::failure::FailureClass;
@@ -16,8 +17,9 @@ use sha2::{Digest as _, Sha256};
 
 use crate::failure;
 use crate::junit::{Engine, Expectations, RESULTS_PATH, ReportReader, RetryItems};
-use crate::mask::{Ending, Mask};
+use crate::mask::{Ending, FileSearch, Mask, SecretSearch};
 use crate::output::Transcript;
+use crate::secrets::secret_parameters;
 use crate::test_plan::part::Part;
 
 /// Maximum lines about skipped files in an attempt's output.
@@ -30,6 +32,7 @@ pub type FileContent<'a> = BoxStream<'a, Result<Bytes, String>>;
 pub struct AttemptFiles {
     writer: Box<dyn ArtifactWriter>,
     mask: Mask,
+    pub(crate) search: SecretSearch,
     /// Absent if the attempt runs elsewhere.
     transcript: Option<Transcript>,
     kept: Vec<Artifact>,
@@ -53,6 +56,13 @@ impl std::fmt::Debug for AttemptFiles {
     }
 }
 
+fn contains_secret(name: &str) -> String {
+    format!(
+        "it contains the secret `{name}`; keep that out of the file, or add `secrets_in_artifacts: [{name}]` if everybody \
+         who may read the task may see it"
+    )
+}
+
 impl AttemptFiles {
     /// For the files that a worker or a target uploads. `secrets` are masked in its reports.
     #[must_use]
@@ -61,6 +71,7 @@ impl AttemptFiles {
         Self {
             writer,
             mask,
+            search: SecretSearch::default(),
             transcript: None,
             kept: Vec::new(),
             error: None,
@@ -80,6 +91,12 @@ impl AttemptFiles {
             transcript: Some(transcript.clone()),
             ..Self::uploaded(writer, &[])
         }
+    }
+
+    /// Refuses uploaded files that contain one of these secrets, by name, or a secret parameter of the order.
+    pub fn refuse_secrets(&mut self, order: &AttemptOrder, mut secrets: Vec<(String, String)>) {
+        secrets.extend(secret_parameters(order));
+        self.search = SecretSearch::new(&order.tenant, &order.action, &secrets);
     }
 
     /// The files so far.
@@ -110,7 +127,7 @@ impl AttemptFiles {
         self.kept.push(Artifact::link(path, target));
     }
 
-    /// Stores a file.
+    /// Stores a file, unless it contains a secret.
     ///
     /// # Errors
     /// Why it could not be read or written. No further file can be kept.
@@ -121,27 +138,39 @@ impl AttemptFiles {
         executable: bool,
         mut content: FileContent<'_>,
     ) -> Result<(), String> {
-        // The path would be stored in the log, where it cannot be masked.
-        let is_secret = self.has_secret(path);
+        let unwritten = |error| format!("cannot keep `{path}`: {error}");
+        // An error is the reason to refuse the file. Its path would be stored in the log, where it cannot be masked.
+        let mut search = if self.has_secret(path) {
+            Err("its name contains a secret".into())
+        } else {
+            Ok(self.search.file())
+        };
         let (mut digest, mut bytes) = (Sha256::new(), 0);
         self.is_broken = true;
+        // A refused file is read to its end too, because the next one follows it.
         while let Some(chunk) = content.try_next().await? {
-            if !is_secret {
+            if let Ok(Some(file)) = search {
+                search = file.next(chunk.clone()).await.map(Some).map_err(|name| contains_secret(&name));
+            }
+            if search.is_ok() {
                 digest.update(&chunk);
                 bytes += chunk.len() as u64;
-                self.writer
-                    .write(chunk.into())
-                    .await
-                    .map_err(|error| format!("cannot keep `{path}`: {error}"))?;
+                self.writer.write(chunk.into()).await.map_err(unwritten)?;
+            }
+        }
+
+        let finish = |file: FileSearch| file.finish().map_err(|name| contains_secret(&name));
+        match search.and_then(|file| file.map_or(Ok(()), finish)) {
+            Ok(()) => {
+                let sha256 = Hash(digest.finalize().into());
+                self.kept.push(Artifact { executable, ..Artifact::new(path, bytes, sha256) });
+            }
+            Err(reason) => {
+                self.fail(&format!("cannot keep `{path}`: {reason}"));
+                self.writer.take_back(bytes).await.map_err(unwritten)?;
             }
         }
         self.is_broken = false;
-        if is_secret {
-            self.fail(&format!("cannot keep `{path}`: its name contains a secret"));
-        } else {
-            self.kept
-                .push(Artifact { executable, ..Artifact::new(path, bytes, Hash(digest.finalize().into())) });
-        }
         Ok(())
     }
 

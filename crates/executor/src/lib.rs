@@ -11,7 +11,7 @@
 //! | `launcher` | starts a program, and collects its artifacts as the program's user. Each program has a guardian process, which comes from a fork server (decision 26) |
 //! | `launcher/sandbox`, `launcher/collectable` | confine a program, and decide which files may be its artifacts |
 //! | `secrets/substitution` | encodes each value for its position |
-//! | `mask` | searches the output stream for secrets before it is split or truncated |
+//! | `mask` | searches the output stream for secrets before it is split or truncated, and artifacts before they are stored |
 //!
 //! Programs should use the HTTP API or an SDK rather than this crate.
 
@@ -81,12 +81,12 @@ pub use remote::{RemoteOutput, prepare_remote_container};
 pub use removal::remove as remove_tree;
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
 pub use script::{script_command, script_file};
-#[doc(hidden)]
-pub use secrets::secret_values;
 pub use secrets::{
     IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references,
     with_secrets,
 };
+#[doc(hidden)]
+pub use secrets::{literal_credentials, secret_values};
 pub use tenant_threads::{run_for_tenant, turn_for_tenant};
 pub use umask::keep_files_private;
 pub use user::{ProgramUser, UserError};

@@ -4,6 +4,9 @@
 //! text is decoded instead, in each supported encoding, and the decoded bytes are searched for the plain
 //! value.
 //!
+//! Programs and servers often print a value cut short, so a long prefix is masked like the value. Prefixes are states
+//! of the same automaton, and cost nothing extra.
+//!
 //! Invariants: text is masked before it is split or truncated. Time is linear in the text and memory is
 //! linear in the values. Values shorter than [`VALUE_BYTES_MIN`] are not masked, because they would match
 //! almost any text.
@@ -11,19 +14,25 @@
 mod automaton;
 mod escape;
 mod matcher;
+mod public_start;
+mod search;
 mod stream;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use automaton::Automaton;
+use automaton::{Automaton, Pattern};
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, Finished};
 use escapement_domain::json::{Alteration, Json};
 use escapement_domain::limits::STEP_RESULTS_BYTES_MAX;
+use public_start::public_bytes;
+pub(super) use search::{FileSearch, SecretSearch};
 pub(super) use stream::{Ending, MaskedStream};
 
 /// Length of the shortest value, or line of a value, that is masked.
 const VALUE_BYTES_MIN: usize = 4;
+/// Length of the shortest prefix that is masked, without the public start of its value.
+const PREFIX_BYTES_MIN: usize = 16;
 const REPLACEMENT: &str = "***";
 
 /// The values to mask for one attempt. The default masks nothing. Cloning is cheap.
@@ -31,21 +40,25 @@ const REPLACEMENT: &str = "***";
 pub(crate) struct Mask(Option<Arc<Values>>);
 
 struct Values {
-    automaton: Automaton,
+    automaton: Arc<Automaton>,
     /// Values that a result can contain as JSON rather than inside a string, in canonical form.
     documents: BTreeSet<String>,
 }
 
+/// Shells and most readers strip the white space around a value.
+fn trimmed(value: &str) -> &str {
+    Some(value.trim()).filter(|whole| whole.len() >= VALUE_BYTES_MIN).unwrap_or(value)
+}
+
 impl Mask {
-    /// Masks each value as a whole, and each of its lines.
+    /// Masks each value as a whole, each of its lines, and the long prefixes of both.
     pub(crate) fn of<'a>(values: impl IntoIterator<Item = &'a str>) -> Self {
         let mut patterns = BTreeSet::new();
         let mut documents = BTreeSet::new();
         for value in values.into_iter().filter(|value| value.len() >= VALUE_BYTES_MIN) {
-            // Shells and most readers strip the white space around a value.
-            let whole = Some(value.trim()).filter(|whole| whole.len() >= VALUE_BYTES_MIN).unwrap_or(value);
+            let whole = trimmed(value);
             let lines = value.lines().map(str::trim).filter(|line| line.len() >= VALUE_BYTES_MIN);
-            patterns.extend(lines.chain([whole]).map(str::as_bytes));
+            patterns.extend(lines.chain([whole]));
             if whole.len() <= STEP_RESULTS_BYTES_MAX {
                 documents.extend(Json::parse(whole).map(|json| json.to_string()));
             }
@@ -53,7 +66,10 @@ impl Mask {
         if patterns.is_empty() {
             return Self::default();
         }
-        Self(Some(Arc::new(Values { automaton: Automaton::new(&patterns), documents })))
+        let with_prefixes =
+            |text| Pattern { text, prefix_bytes_min: public_bytes(text) + PREFIX_BYTES_MIN, label: 0 };
+        let automaton = Automaton::new(&Vec::from_iter(patterns.into_iter().map(with_prefixes)));
+        Self(Some(Arc::new(Values { automaton: Arc::new(automaton), documents })))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -61,8 +77,8 @@ impl Mask {
     }
 
     /// Starts masking bytes that arrive in pieces.
-    pub(crate) fn stream(&self) -> MaskedStream<'_> {
-        MaskedStream::new(self.0.as_ref().map(|values| &values.automaton))
+    pub(crate) fn stream(&self) -> MaskedStream {
+        MaskedStream::new(self.0.as_ref().map(|values| values.automaton.clone()))
     }
 
     pub(crate) fn bytes(&self, bytes: Vec<u8>, ending: Ending) -> Vec<u8> {

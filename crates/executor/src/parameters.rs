@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_actors::pool::{Lane, Pool};
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink, OutputStream,
 };
@@ -22,7 +23,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use super::{failure, run_for_tenant, secrets};
+use super::{failure, secrets};
 
 /// Bytes of values and schemas whose check is cheaper than passing it to another thread.
 const QUICK_CHECK_BYTES_MAX: usize = 1_024;
@@ -93,7 +94,7 @@ async fn check_in_background(
     if values.parameters.is_empty() || is_quick_to_check(&values.parameters, values.document.len()) {
         return with_checked_values(action, &values);
     }
-    run_for_tenant(tenant, move || with_checked_values(action, &values)).await
+    Pool::Threads.run(Lane::Checking, tenant, move || with_checked_values(action, &values)).await
 }
 
 /// Checks an attempt's values before passing it to the inner executor.

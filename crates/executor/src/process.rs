@@ -38,6 +38,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::cgroups::Cgroups;
 use super::launcher::{LAUNCH_PROCESS, Launch};
+use super::mask::SecretSearch;
 use super::output::Transcript;
 use super::rules::ProcessRules;
 use super::secrets::{MaskingExecutor, SecretUse};
@@ -200,8 +201,14 @@ impl MaskingExecutor for ProcessExecutor {
                 secrets.mask,
             );
             let started = inner.clock.monotonic();
-            let context =
-                Context { inner: &inner, rules: &rules, cancel, started, has_secrets: secrets.is_present };
+            let context = Context {
+                inner: &inner,
+                rules: &rules,
+                cancel,
+                started,
+                has_secrets: secrets.is_present,
+                search: secrets.search,
+            };
             let work_inode = || inner.work.metadata().ok().map(|found| found.ino());
             let inode_at_start = work_inode();
             let mut finished = match order.action.workspace() {
@@ -224,6 +231,7 @@ struct Context<'a> {
     /// When the timeout began.
     started: Duration,
     has_secrets: bool,
+    search: SecretSearch,
 }
 
 /// A name that is unique on this host.
@@ -245,6 +253,7 @@ impl Context<'_> {
         };
         program.workspace = workspace;
         program.has_secrets = self.has_secrets;
+        program.search = self.search.clone();
 
         let waits_until = self.inner.clock.monotonic() + DISK_SPACE_WAIT;
         loop {

@@ -52,10 +52,17 @@ impl ProcessRules {
     /// # Errors
     /// A message, if they allow programs and the kernel lets none run.
     pub fn check_on_this_machine(&self) -> Result<Vec<String>, String> {
+        // A host without programs has no use for its sandbox, which a node has by default.
         if self.policy != ProcessPolicy::Listed(Vec::new()) {
             self.files.check_enforceable()?;
         }
         Ok(self.files.warnings())
+    }
+
+    /// What is wrong with these rules on this machine.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        self.check_on_this_machine().unwrap_or_else(|problem| vec![problem])
     }
 
     /// The programs that this machine can run under these rules.

@@ -6,7 +6,6 @@
 mod json_cursor;
 mod place;
 mod substitution;
-mod url_credentials;
 #[cfg(test)]
 mod value_tests;
 mod values;
@@ -23,12 +22,14 @@ use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::template::{as_text, run_references};
+use escapement_security::masking::masked_values;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use percent_encoding::percent_decode_str;
 use tokio_util::sync::CancellationToken;
 
 use super::failure;
-use super::mask::Mask;
+use super::mask::{Mask, SecretSearch};
 use place::Place;
 use substitution::{Refusal, Substitution};
 pub use values::{ValueReference, chooses_credential_host, value_references};
@@ -76,12 +77,29 @@ pub(crate) fn parse_values(document: &str) -> Result<Json, String> {
 /// The values of an attempt's secret parameters, which its node has decrypted.
 #[must_use]
 pub fn secret_values(order: &AttemptOrder) -> Vec<String> {
+    secret_parameters(order).into_iter().map(|(_, value)| value).collect()
+}
+
+/// As [`secret_values`], each after the name that it has in `secrets_in_artifacts`.
+pub(crate) fn secret_parameters(order: &AttemptOrder) -> Vec<(String, String)> {
     let Some(values) = &order.values else { return Vec::new() };
     let names = Vec::from_iter(ParameterKind::Secret.names(&values.parameters));
     let document = if names.is_empty() { None } else { Json::parse(&values.document) };
     let value =
         |name: &String| Some(as_text(document.as_ref()?.field("parameters")?.field(name)?).into_owned());
-    names.into_iter().filter_map(value).collect()
+    names.into_iter().filter_map(|name| Some((format!("parameters.{name}"), value(name)?))).collect()
+}
+
+/// The values that are masked in an action's definition, to be masked in its output. The action is not changed.
+pub fn literal_credentials(action: &mut Action) -> Vec<String> {
+    let mut values = masked_values(action);
+
+    // A program decodes the password in a URL before it prints it.
+    let encoded = values.iter().filter(|value| value.contains('%'));
+    let decoded =
+        Vec::from_iter(encoded.map(|value| percent_decode_str(value).decode_utf8_lossy().into_owned()));
+    values.extend(decoded);
+    values
 }
 
 /// An attempt's values with the path of each file in its place, if there are files.
@@ -100,6 +118,8 @@ fn with_file_paths(values: &AttemptValues, directory: &dyn Fn() -> Option<PathBu
 #[derive(Default)]
 pub(crate) struct SecretUse {
     pub(crate) mask: Mask,
+    /// Those that its artifacts must not contain.
+    pub(crate) search: SecretSearch,
     /// Whether the URL of a call contains one.
     pub(crate) in_url: bool,
     /// Whether there is any, including one that is too short to be masked.
@@ -132,7 +152,7 @@ pub(crate) fn substitute(
     id_tokens: &IdTokenSource,
 ) -> Result<SecretUse, AttemptFailure> {
     let id_token = |audience: &str| id_tokens(order, audience);
-    let mut written = url_credentials::written_in(action);
+    let mut written = literal_credentials(action);
     written.extend(secret_values(order));
     let values = order.values.as_ref().map(|values| parse_values(&values.document)).transpose();
     let done = values.map_err(Refusal::of_value).and_then(|values| {
@@ -154,7 +174,12 @@ pub(crate) fn substitute(
                 extension.checkout = checkout;
             });
         }
-        Ok(substitution.finish(&written))
+        let mut search = SecretSearch::default();
+        if !action.artifacts().is_empty() {
+            let secrets = [substitution.named_secrets(), secret_parameters(order)].concat();
+            search = SecretSearch::new(&order.tenant, action, &secrets);
+        }
+        Ok(SecretUse { search, ..substitution.finish(&written) })
     });
     done.map_err(|Refusal { class, error }| failure(class, error))
 }
@@ -260,6 +285,7 @@ mod tests {
             body: Some(body.into()),
             completion: Default::default(),
             junit: false,
+            secrets_in_artifacts: Vec::new(),
         }
     }
 
@@ -280,6 +306,27 @@ mod tests {
         for echoed in [result, written] {
             assert!(echoed.contains("***") && !echoed.contains("123456"), "{echoed}");
         }
+    }
+
+    #[test]
+    fn literal_credentials_are_masked_in_every_text_and_spelling() {
+        let mut program = ProcessAction::new("sh");
+        program.args = vec!["git clone 'http://first@h:8/r'; pg_dump --no-password --format custom".into()];
+        program.env.insert("REPO".into(), "https://a%2bb%7E@h/r".into());
+        program.env.insert("PGPASSWORD".into(), "hunter2".into());
+        program.env.insert("DB".into(), "postgres://app:two%20words@db/app".into());
+        let mut action = Action::Process(program);
+        action.change_extension(|it| {
+            it.workspace.get_or_insert_default().git = Some("https://h/r?token=third".into());
+        });
+
+        let order = order(action.clone());
+        let used =
+            substitute(&mut action, &order, &secrets(), &|_| Ok(()), &id_tokens()).expect("substituted");
+        for printed in ["first@h", "a%2bb%7E@h", "a%2Bb~@h", "token=third", "hunter2", "two words"] {
+            assert_eq!(used.mask.text(printed.into()), "***", "{printed}");
+        }
+        assert_eq!(used.mask.text("--format custom app".into()), "--format custom app");
     }
 
     #[test]
@@ -310,6 +357,22 @@ mod tests {
         let run = injector.run(order(Action::Http(action)), Lines::new(), CancellationToken::new());
         let AttemptEnd::Succeeded { result: Some(result) } = run.await.end else { panic!("it succeeds") };
         assert!(result.contains("Bearer ***"), "{result}");
+    }
+
+    #[tokio::test]
+    async fn artifacts_are_searched_for_secrets_and_tokens_by_name() {
+        let args = vec!["{{secrets.number}}".into(), "{{id_token:https://h}}".into()];
+        let program = ProcessAction { args, artifacts: vec!["*".into()], ..ProcessAction::new("/bin/true") };
+        let mut action = Action::Process(program);
+        let order = order(action.clone());
+        let used =
+            substitute(&mut action, &order, &secrets(), &|_| Ok(()), &id_tokens()).expect("substituted");
+
+        let token = format!("{} for https://h", order.owner);
+        for (content, name) in [("123456".to_owned(), "number"), (token, "id_token")] {
+            let file = used.search.file().expect("it has secrets");
+            assert_eq!(file.next(content.into()).await.err().as_deref(), Some(name));
+        }
     }
 
     #[tokio::test]

@@ -1,17 +1,12 @@
-//! Runs long computations on user input off the threads that tenants share.
-//!
-//! Invariant: a tenant occupies at most a quarter of the processors, or one, however much work it submits.
+//! Lets tenants take turns at work with several stages, and passes the long computations of attempts to the pool.
 
 use std::collections::BTreeMap;
-use std::num::NonZero;
-use std::sync::{Arc, LazyLock, Weak};
+use std::sync::{Arc, Weak};
 
+use escapement_actors::pool::{self, Lane, Pool};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-static THREADS_PER_TENANT: LazyLock<usize> =
-    LazyLock::new(|| (std::thread::available_parallelism().map_or(1, NonZero::get) / 4).max(1));
-static THREADS: TenantShares = TenantShares::new();
 static TURNS: TenantShares = TenantShares::new();
 
 /// A semaphore for each tenant that has work.
@@ -36,59 +31,15 @@ impl TenantShares {
 /// Waits for a tenant's turn at one kind of work that has several stages. A tenant has as many turns as threads.
 #[escapement_boxed::boxed]
 pub async fn turn_for_tenant(tenant: &str, kind: u8) -> Option<OwnedSemaphorePermit> {
-    TURNS.of(&format!("{kind}/{tenant}"), *THREADS_PER_TENANT).acquire_owned().await.ok()
+    let turns = TURNS.of(&format!("{kind}/{tenant}"), pool::threads_per_tenant());
+    // Each holder of a turn, and each caller that waits for one, has a reference.
+    if Arc::strong_count(&turns) > pool::threads_per_tenant() + pool::WAITING_MAX {
+        pool::refuse().await;
+    }
+    turns.acquire_owned().await.ok()
 }
 
-/// Runs `work` on another thread, after the tenant's earlier work. Dropping the future does not stop work that has begun.
+/// Runs `work` in the pool, after the tenant's earlier reads. Dropping the future does not stop work that has begun.
 pub async fn run_for_tenant<T: Send + 'static>(tenant: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
-    let (sender, outcome) = tokio::sync::oneshot::channel();
-    // Boxed, so that the runtime's task is compiled once.
-    submit(tenant, Box::new(move || drop(sender.send(work())))).await;
-    match outcome.await {
-        Ok(outcome) => outcome,
-        // The runtime is shutting down, and is about to drop this future.
-        Err(_) => std::future::pending().await,
-    }
-}
-
-#[escapement_boxed::boxed]
-#[expect(clippy::disallowed_methods, reason = "this is the adapter for blocking work")]
-async fn submit(tenant: &str, work: Box<dyn FnOnce() + Send>) {
-    let permit = THREADS.of(tenant, *THREADS_PER_TENANT).acquire_owned().await;
-    let done = tokio::task::spawn_blocking(move || {
-        work();
-        drop(permit);
-    });
-    if let Err(error) = done.await
-        && error.is_panic()
-    {
-        std::panic::resume_unwind(error.into_panic());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt as _;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_tenant_that_fills_its_share_delays_only_itself() {
-        let barrier = Arc::new(std::sync::Barrier::new(*THREADS_PER_TENANT + 1));
-        let mut blocked = Vec::new();
-        for _ in 0..*THREADS_PER_TENANT {
-            let barrier = barrier.clone();
-            let mut work = Box::pin(run_for_tenant("busy", move || barrier.wait()));
-            assert!((&mut work).now_or_never().is_none());
-            blocked.push(work);
-        }
-        let (sender, started) = std::sync::mpsc::channel();
-        let mut queued = Box::pin(run_for_tenant("busy", move || sender.send(())));
-        assert!((&mut queued).now_or_never().is_none());
-        assert_eq!(run_for_tenant("other", || 7).await, 7);
-        assert!(started.try_recv().is_err(), "it waits for the tenant's earlier work");
-        barrier.wait();
-        futures::future::join_all(blocked).await;
-        assert_eq!(queued.await, Ok(()));
-    }
+    Pool::Threads.run(Lane::Reading, tenant, work).await
 }

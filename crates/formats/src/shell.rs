@@ -1,12 +1,15 @@
 //! Parses shell text, for warnings, importers and the verdicts of test runs. Nothing is expanded or run.
 //!
-//! Invariant: a tree is at most `DEPTH_MAX` deep, so its readers may recurse.
+//! Invariant: a tree is at most `DEPTH_MAX` deep, so its readers may recurse. The parser is quadratic or worse on some texts,
+//! so it has a [budget](ParseBudget).
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 pub use tree_sitter::Node;
-use tree_sitter::{Parser, Tree};
+use tree_sitter::{ParseOptions, ParseState, Parser, Tree};
 
 /// The bytes of shell text that are parsed for one definition or one script. A node does that while it handles a request.
 pub const PARSED_BYTES_MAX: usize = 64 * 1024;
@@ -17,6 +20,37 @@ const KEYWORDS: [&str; 7] = ["then", "elif", "else", "fi", "do", "done", "esac"]
 /// How often a text is parsed again with further semicolons.
 const REPAIRS_MAX: usize = 3;
 
+/// The work for one definition or one script. A unit takes about a microsecond, and an ordinary script needs one for each byte.
+const UNITS_MAX: usize = 300_000;
+/// The parser gets this many bytes for one unit, and pays again if it reads them again.
+const BYTES_PER_UNIT: usize = 64;
+/// The units for the steps between two reports of progress, and for those that recover from a syntax error.
+const PROGRESS_UNITS: usize = 100;
+const RECOVERY_UNITS: usize = 800;
+/// The parser cannot be stopped while it resolves a pipeline, and visits its pipes in pairs. So those are paid in advance.
+const PIPE_PAIRS_PER_UNIT: usize = 8;
+
+/// The work that the parser may still do. It is counted and not timed, so that every machine reaches the same verdict.
+#[derive(Debug)]
+pub struct ParseBudget(Cell<usize>);
+
+impl Default for ParseBudget {
+    fn default() -> Self {
+        Self(Cell::new(UNITS_MAX))
+    }
+}
+
+impl ParseBudget {
+    /// Whether the parser has given up.
+    pub fn is_spent(&self) -> bool {
+        self.0.get() == 0
+    }
+
+    fn spend(&self, units: usize) {
+        self.0.set(self.0.get().saturating_sub(units));
+    }
+}
+
 /// A script or a command line. Parts that are not understood are nodes too.
 #[derive(Debug)]
 pub struct Shell<'a> {
@@ -26,9 +60,14 @@ pub struct Shell<'a> {
 }
 
 impl<'a> Shell<'a> {
-    /// `None` if it is nested too deeply.
+    /// `None` if it is nested too deeply, or exceeds a budget of its own.
     pub fn parse(text: &'a str) -> Option<Self> {
-        let mut shell = Self::parse_once(text.into())?;
+        Self::parse_within(text, &ParseBudget::default())
+    }
+
+    /// As [`Shell::parse`], with a budget that several texts share.
+    pub fn parse_within(text: &'a str, budget: &ParseBudget) -> Option<Self> {
+        let mut shell = Self::parse_once(text.into(), budget)?;
         for _ in 0..REPAIRS_MAX {
             let ends = shell.missed_ends();
             if ends.is_empty() {
@@ -37,15 +76,34 @@ impl<'a> Shell<'a> {
             let starts = [0].into_iter().chain(ends.iter().copied());
             let parts = starts.zip(ends.iter().copied().chain([shell.text.len()]));
             let parts = Vec::from_iter(parts.filter_map(|(start, end)| shell.text.get(start..end)));
-            shell = Self::parse_once(parts.join(";").into())?;
+            shell = Self::parse_once(parts.join(";").into(), budget)?;
         }
         Some(shell)
     }
 
-    fn parse_once(text: Cow<'a, str>) -> Option<Self> {
+    fn parse_once(text: Cow<'a, str>, budget: &ParseBudget) -> Option<Self> {
+        let pipes = text.matches('|').count() - 2 * text.matches("||").count();
+        budget.spend(pipes.saturating_mul(pipes) / PIPE_PAIRS_PER_UNIT);
+        if budget.is_spent() {
+            return None;
+        }
+
+        let mut read = |offset: usize, _| {
+            budget.spend(1);
+            let rest = text.as_bytes().get(offset..).unwrap_or_default();
+            &rest[..rest.len().min(BYTES_PER_UNIT)]
+        };
+        let mut report = |state: &ParseState| {
+            budget.spend(if state.has_error() { RECOVERY_UNITS } else { PROGRESS_UNITS });
+            if budget.is_spent() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
         let mut parser = Parser::new();
         parser.set_language(&tree_sitter_bash::LANGUAGE.into()).ok()?;
-        let tree = parser.parse(text.as_bytes(), None)?;
+        let tree = parser.parse_with_options(
+            &mut read,
+            None,
+            Some(ParseOptions::new().progress_callback(&mut report)),
+        )?;
 
         let mut level = vec![tree.root_node()];
         for _ in 0..DEPTH_MAX {
@@ -176,6 +234,24 @@ mod tests {
         let shell = Shell::parse("a | b | c \\\n  'd\ne' # f\ng >out").expect("parsed");
         assert_eq!(shell.commands(), [&["a"][..], &["b"], &["c", "d\ne"], &["g"]]);
         assert!(shell.is_understood());
+    }
+
+    /// Without a budget, these take between seconds and minutes.
+    #[test]
+    fn the_parser_gives_up_on_texts_that_it_reads_again_and_again() {
+        for slow in ["a=(", "cat <<a ", "a|", "a|b|c&&", "a() ", ")", "${"] {
+            let budget = ParseBudget::default();
+            assert!(Shell::parse_within(&slow.repeat(45_000 / slow.len()), &budget).is_none(), "{slow}");
+            assert!(budget.is_spent() && Shell::parse_within("true", &budget).is_none(), "{slow}");
+        }
+    }
+
+    #[test]
+    fn the_longest_ordinary_script_is_within_the_budget() {
+        let block = "if [ -f \"café/report.csv\" ]; then\n  rows=$(grep --count total \"café/report.csv\" || true)\n  \
+                     echo \"found $rows rows in the report\" | tee --append /var/log/reports/summary.log\nfi\n";
+        let script = block.repeat(PARSED_BYTES_MAX / block.len());
+        assert!(Shell::parse(&script).is_some_and(|shell| shell.is_understood()));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::dispatcher::{Dispatcher, DispatcherDependencies};
 use escapement_actors::machine::Machine;
 use escapement_actors::output::OutputCapture;
+use escapement_actors::pool::Pool;
 use escapement_actors::ports::{
     ArtifactStore, Clock, Entropy, Executors, Files, Leader, Leadership, Observer, Storage,
 };
@@ -110,6 +111,8 @@ pub struct NodeEnvironment {
     pub vault: Vault,
     /// Delivers notifications.
     pub messenger: Arc<dyn Messenger>,
+    /// Runs the work that grows with a user's input.
+    pub pool: Pool,
     /// Observes the actors.
     pub observer: Arc<dyn Observer>,
     /// The newest version of the [formats](escapement_domain::codec) that may be written while this node is a
@@ -421,7 +424,7 @@ impl Core {
     fn start_actors(self, environment: NodeEnvironment, lease: Duration) -> Result<Node, AssemblyError> {
         let peers = self.start_peer_handler(&environment, lease);
         let service = self.service(&environment, &peers);
-        self.serve_agents(&service, &environment);
+        self.serve_agents(&service, &environment, &peers);
         let timekeeper = self.timekeeper(&environment);
         let formats = self.formats(environment.newest_format);
         tokio::task::spawn_local(formats.clone().run());
@@ -454,6 +457,7 @@ impl Core {
             clocks: clocks.clone(),
             room: disk_space,
             observer: observer.clone(),
+            pool: environment.pool,
             zone_data: Arc::new(|| zone_data_version().into()),
         });
         let dispatcher = Dispatcher::start(DispatcherDependencies {
@@ -502,11 +506,12 @@ impl Core {
         })
     }
 
-    fn serve_agents(&self, service: &Service, environment: &NodeEnvironment) {
+    fn serve_agents(&self, service: &Service, environment: &NodeEnvironment, peers: &PeerRpcHandler) {
         service.agent_service().start_gateway(GatewayDependencies {
             node: self.node,
             output: self.projections.output().clone(),
             artifacts: environment.artifacts.clone(),
+            reservations: peers.outputs.clone(),
         });
         let (group, leadership) = (self.group.clone(), self.leadership.clone());
         tokio::task::spawn_local(remove_hosts_of_former_members(service.clone(), group, leadership));
@@ -557,6 +562,7 @@ impl Core {
             name: self.transport.local().cluster.as_str().into(),
             machine: self.machine.clone(),
             queues: self.queues.clone(),
+            pool: environment.pool,
             log: self.log.clone(),
             leader: Arc::new(TracedLeader {
                 leader: Arc::new(self.leader.clone()),

@@ -10,13 +10,14 @@ use escapement_actors::output::{OUTPUT_BYTES, OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError, ArtifactStore};
 use escapement_actors::projection::Projections;
 use escapement_domain::codec::Since;
-use escapement_domain::identifier::{ExecutionId, NodeId};
+use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_raft::{Group, Transport};
 use escapement_service::Outputs;
+use escapement_service::limits::reservations::{ClusterReservations, LocalReservations, Reservation};
 use escapement_service::read_models::{HistoryError, OutputQuery};
 use escapement_service::shards::{FileCopy, StoredFile};
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
 
@@ -44,6 +45,7 @@ pub(crate) struct NodeOutputs {
     projections: Projections,
     transport: Arc<dyn Transport>,
     pub(crate) files: LocalFiles,
+    pub(crate) reservations: LocalReservations,
     /// Nodes that did not respond to the last request for artifacts. Theirs are read from the archive first, so
     /// that neither a node nor an archive that is down delays every chunk by a timeout.
     unresponsive: Arc<Mutex<BTreeSet<NodeId>>>,
@@ -58,7 +60,26 @@ impl NodeOutputs {
         transport: Arc<dyn Transport>,
         files: LocalFiles,
     ) -> Self {
-        Self { node, group, projections, transport, files, unresponsive: Arc::default() }
+        let reservations = LocalReservations::default();
+        Self { node, group, projections, transport, files, reservations, unresponsive: Arc::default() }
+    }
+}
+
+impl ClusterReservations for NodeOutputs {
+    fn local(&self) -> &LocalReservations {
+        &self.reservations
+    }
+
+    fn of_peers(&self, tenant: TenantId) -> BoxFuture<'_, Vec<Reservation>> {
+        let ask = move |node| async move {
+            let request = PeerRequest::Reservations { tenant, since: Since };
+            match request.send(&*self.transport, node, PROBE_TIMEOUT).await {
+                Some(Reply::Reservations { reservations, .. }) => reservations,
+                _ => Vec::new(),
+            }
+        };
+        let replies = join_all(self.nodes().into_iter().filter(|node| *node != self.node).map(ask));
+        Box::pin(async move { replies.await.concat() })
     }
 }
 

@@ -22,6 +22,7 @@ use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken};
 use escapement_raft::Transport;
 use escapement_raft::limits::FRAME_BYTES_MAX;
 use escapement_service::cluster::service::DiskStatus;
+use escapement_service::limits::reservations::Reservation;
 use escapement_service::shards::{FileCopy, StoredFile};
 use serde::{Deserialize, Serialize};
 
@@ -85,6 +86,8 @@ pub(crate) enum PeerRequest {
     Samples { query: SampleQuery, since: Since<25> },
     /// As `Blocks`, and the blocks may be in the compact form in which they are stored.
     CompactBlocks { tenant: TenantId, after: u64, since: Since<25> },
+    /// To any node: the quota that it has reserved for a tenant's uploads.
+    Reservations { tenant: TenantId, since: Since<26> },
 }
 
 /// A reply from a peer.
@@ -141,6 +144,8 @@ pub(crate) enum Reply {
     Fetch { outcome: Result<(), String>, since: Since<25> },
     /// The samples of hosts.
     Samples { samples: AgedSamples, since: Since<25> },
+    /// The quota that the node has reserved for a tenant's uploads.
+    Reservations { reservations: Vec<Reservation>, since: Since<26> },
 }
 
 impl PeerRequest {

@@ -157,6 +157,9 @@ impl PeerService for PeerRpcHandler {
                 PeerRequest::Fetch { copies, since } => {
                     Reply::Fetch { outcome: outputs.files.fetch(&*outputs, copies).await, since }
                 }
+                PeerRequest::Reservations { tenant, since } => {
+                    Reply::Reservations { reservations: outputs.reservations.of(tenant), since }
+                }
                 PeerRequest::Samples { query, since } => {
                     Reply::Samples { samples: samples.select(&query, clock.monotonic()), since }
                 }

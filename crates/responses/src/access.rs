@@ -85,9 +85,41 @@ pub struct ApiKey {
     /// The host labels to which it is limited; omitted if there are none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub host_labels: BTreeMap<String, String>,
+    /// When the key last got a new secret; omitted if it never did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rotated_at: Option<String>,
+    /// Who rotated it then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rotated_by: Option<String>,
+    /// When its previous secret ends or has ended; omitted if the rotation had no overlap.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overlap_until: Option<String>,
+    /// Whether it is suspended until it is confirmed, because its tenant was restored or imported; omitted if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed: bool,
+    /// The disabled users with whom it is suspended; omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suspended_with: Vec<String>,
 }
 
-/// A newly created API key.
+impl ApiKey {
+    /// Why it is suspended, in words.
+    #[must_use]
+    pub fn suspension(&self) -> Option<String> {
+        if self.suspended_with.is_empty() {
+            return self.unconfirmed.then(|| "unconfirmed".into());
+        }
+        Some(format!("suspended with {}", self.suspended_with.join(", ")))
+    }
+
+    /// Whether a restore or an import is the only reason why it is suspended.
+    #[must_use]
+    pub fn is_only_unconfirmed(&self) -> bool {
+        self.unconfirmed && self.suspended_with.is_empty()
+    }
+}
+
+/// An API key with a new secret.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[allow(missing_docs, reason = "field comments become part of the OpenAPI document")]
 pub struct NewApiKey {
@@ -190,6 +222,11 @@ impl From<ApiKeyView> for ApiKey {
             labels: by_name(&view.limits.labels),
             host_labels: by_name(&view.limits.host_labels),
             calls: view.limits.calls.iter().map(ToString::to_string).collect(),
+            rotated_at: view.rotation.as_ref().map(|(at, _)| at.to_string()),
+            rotated_by: view.rotation.as_ref().map(|(_, by)| by.to_string()),
+            overlap_until: view.overlap_until.map(|at| at.to_string()),
+            unconfirmed: view.is_unconfirmed,
+            suspended_with: view.suspended_with.iter().map(ToString::to_string).collect(),
         }
     }
 }

@@ -7,6 +7,7 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::{Occurrence, Status as DomainStatus};
 use escapement_domain::task::parameter_kinds::concealed;
 use escapement_formats::string_enum;
+use escapement_service::access::ScopedNames;
 use escapement_service::executions::service::{ExecutionCounts, OpenExecutionState};
 use escapement_service::read_models::{AttemptRow, AttemptWorker, ExecutionRow, OutputLine};
 use escapement_service::{ExternalWorkerView, WorkerView};
@@ -386,7 +387,7 @@ impl Execution {
     /// Converts a stored execution. `open` is its queue state, unless it has ended.
     pub fn of(
         row: &ExecutionRow,
-        tenant: &str,
+        names: ScopedNames<'_>,
         task_name: Option<String>,
         open: Option<OpenExecutionState>,
     ) -> Self {
@@ -412,7 +413,7 @@ impl Execution {
                 escapement_formats::json::raw(&concealed(binding.parameters.as_ref()?.text()?))
             }),
             task_version: row.task_version,
-            tenant: tenant.to_owned(),
+            tenant: names.tenant().to_owned(),
             trigger: OpenEnum::parse(row.trigger()),
             timer_key: row.timer_key().map(str::to_owned),
             status: Status::from(row.status).into(),
@@ -424,13 +425,13 @@ impl Execution {
             start_delay_ms: row.start_delay_ms(),
             clock_ahead_ms: Some(row.clock_ahead_ms).filter(|ahead| *ahead != 0),
             attempt: row.attempt,
-            attempts: row.attempts.iter().map(Attempt::from).collect(),
+            attempts: row.attempts.iter().map(|attempt| Attempt::of(attempt, names)).collect(),
             progress: row.progress.as_ref().map(|progress| Progress {
                 percent: progress.percent,
                 message: progress.message.to_string(),
             }),
             result: row.result_text().and_then(escapement_formats::json::raw),
-            error: row.error.as_ref().map(ToString::to_string),
+            error: row.error.as_ref().map(|error| names.error(error)),
             retry_items: row.retry_items_text().and_then(escapement_formats::json::raw),
             reason: row.reason.as_ref().map(|reason| reason.explanation().into_owned()),
             priority: open.as_ref().map(|open| open.priority),
@@ -441,8 +442,8 @@ impl Execution {
     }
 }
 
-impl From<&AttemptRow> for Attempt {
-    fn from(attempt: &AttemptRow) -> Self {
+impl Attempt {
+    fn of(attempt: &AttemptRow, names: ScopedNames<'_>) -> Self {
         Self {
             number: attempt.number,
             worker: attempt.worker.to_string(),
@@ -453,7 +454,7 @@ impl From<&AttemptRow> for Attempt {
             finished_at: attempt.finished_at.map(|instant| instant.to_string()),
             outcome: attempt.outcome_name().map(Into::into),
             failure: attempt.failure.map(|class| Failure { class: class.name().into(), code: class.code() }),
-            error: attempt.error.as_ref().map(ToString::to_string),
+            error: attempt.error.as_ref().map(|error| names.error(error)),
             cpu_seconds: attempt.usage.map(|usage| Duration::from_millis(usage.cpu_ms).as_secs_f64()),
             peak_memory_bytes: attempt.usage.map(|usage| usage.peak_memory_bytes),
         }

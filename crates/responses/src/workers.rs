@@ -1,6 +1,7 @@
 //! Response types for external workers.
 
 use escapement_domain::identifier::ExecutionId;
+use escapement_service::access::ScopedNames;
 use escapement_service::executions::service::OpenExecutionState;
 use escapement_service::workers::exchange::ReportOutcome;
 use escapement_service::workers::leasing::{Job, LeaseExtension as Extension, LeasedExecution};
@@ -228,13 +229,13 @@ impl Leased {
     /// Converts a lease. The other arguments are those of [`Execution::of`].
     pub fn of(
         leased: &LeasedExecution,
-        tenant: &str,
+        names: ScopedNames<'_>,
         task_name: Option<String>,
         open: Option<OpenExecutionState>,
     ) -> Self {
         let row = &leased.row;
         let attempt = SpanId::of_attempt(leased.row.id, leased.row.attempt);
-        let mut execution = Execution::of(row, tenant, task_name, open);
+        let mut execution = Execution::of(row, names, task_name, open);
         execution.parameters = leased.parameters.as_deref().and_then(escapement_formats::json::raw);
         Self {
             traceparent: TraceId::of(&row.correlation()).traceparent(attempt),

@@ -25,8 +25,13 @@ impl ApiKeyText {
     /// Generates a new key.
     #[must_use]
     pub fn fresh(entropy: &dyn Entropy) -> Self {
+        Self::fresh_for(u64::try_from(entropy.bits() >> 64).unwrap_or_default(), entropy)
+    }
+
+    /// Generates a new secret for the key with this id.
+    #[must_use]
+    pub fn fresh_for(id: u64, entropy: &dyn Entropy) -> Self {
         let secret = [entropy.bits().to_be_bytes(), entropy.bits().to_be_bytes()].concat();
-        let id = u64::try_from(entropy.bits() >> 64).unwrap_or_default();
         let text = format!("{PREFIX}{id:016x}_{}", URL_SAFE_NO_PAD.encode(secret));
         let digest = digest_of(&text);
         Self { id, digest, text }

@@ -20,11 +20,14 @@ pub mod expiry;
 pub mod grants;
 mod jwt_provider;
 mod keys;
+#[doc(hidden)]
+pub mod masking;
 mod open_id;
 mod permission;
 mod reference;
 pub mod reloadable;
 mod secret_file;
+mod session_cookie;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;
@@ -45,6 +48,7 @@ pub use open_id::{OidcUser, OidcUserError, OpenId, TenantMapping, UserClaims};
 pub use permission::{CustomRole, CustomRoles, Denied, Permission, Role};
 pub use reference::{Reference, is_secret_name, references, secrets_named};
 pub use secret_file::{create_secret, random_secret, write_secret};
+pub use session_cookie::SessionKey;
 pub use tls::{CertificateFiles, Identity, PeerTls, TlsError, api_server_config, certificates};
 pub use token::{Claims, MintError, Principal, SUBJECT_BYTES_MAX, TokenError, VerifiedToken, bearer};
 pub use vault::{InvalidMasterKeys, KeyId, Vault, VaultError};

@@ -79,6 +79,8 @@ pub struct VerifiedToken {
     pub id: Option<String>,
     /// Its `groups`, to which roles may be granted.
     pub groups: Vec<String>,
+    /// Its `exp`.
+    pub expires_at: Timestamp,
 }
 
 /// The strings in a claim that is a list or a single one.
@@ -172,12 +174,27 @@ pub enum TokenError {
     /// An administrator of the tenant disabled its user.
     #[error("the token's user is disabled")]
     Disabled,
-    /// The API key does not exist or was revoked.
-    #[error("unknown API key: it was revoked, or belongs to another cluster")]
+    /// The API key does not exist, was revoked, or has another secret now.
+    #[error("unknown API key: it was revoked or rotated, or belongs to another cluster")]
     UnknownApiKey,
+    /// A user who may know the API key's secret is disabled.
+    #[error(
+        "the API key is suspended, because the user who created or rotated it is disabled: an administrator can give it \
+         a new secret with `escapement token rotate NAME`"
+    )]
+    SuspendedApiKey,
+    /// The API key comes from a backup or an export, and may have been revoked since.
+    #[error(
+        "the API key is suspended, because its tenant was restored or imported: an administrator can confirm it with \
+         `escapement token confirm`"
+    )]
+    UnconfirmedApiKey,
     /// Its subject is that of an API key, whose tasks and rights it would share.
     #[error("the token's `sub` begins with `{API_KEY_SUBJECT}`, which is reserved for API keys")]
     ReservedSubject,
+    /// It is the cookie of a session whose user has signed out.
+    #[error("the session has ended: its user signed out")]
+    SignedOut,
 }
 
 /// Why a token cannot be issued.
@@ -271,6 +288,8 @@ impl ReceivedClaims {
             principal: Principal { subject, tenant, roles, limits: None },
             id: self.jti,
             groups,
+            expires_at: Timestamp(self.exp.map_or(0, whole_seconds).saturating_mul(1_000))
+                .min(Timestamp::MAX),
         })
     }
 

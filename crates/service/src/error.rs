@@ -101,6 +101,14 @@ pub enum ServiceError {
         /// What each change would drop, at the pointer of the change.
         losses: Vec<ValidationError>,
     },
+    /// Revoking an API key would stop tasks. Transfer them first, or choose to stop them.
+    #[error("the API key `{key}` owns {tasks}, which would stop")]
+    KeyOwnsTasks {
+        /// The key's name.
+        key: Arc<str>,
+        /// Their number, and some names that the caller may read.
+        tasks: String,
+    },
     /// The state machine rejected the request, and the rejection is committed. Do not retry unchanged.
     #[error(transparent)]
     Rejected(Rejection),

@@ -88,6 +88,7 @@ use std::time::Duration;
 
 use escapement_actors::intent::SubmitError;
 use escapement_actors::machine::Machine;
+use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Clock, Entropy, Leader, Log};
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_boxed::boxed;
@@ -97,7 +98,7 @@ use escapement_executor::ProcessRules;
 use escapement_security::Vault;
 use escapement_security::reloadable::Reloadable;
 
-pub use self::access::api_keys::{ApiKeyInput, ApiKeyView};
+pub use self::access::api_keys::{ApiKeyInput, ApiKeyView, OwnedTasks, RotationInput};
 pub use self::access::revoked_tokens::RevokedTokenView;
 pub use self::access::users::DisabledUserView;
 pub use self::alerts::evaluation::BacktestFinding;
@@ -155,6 +156,8 @@ pub struct ServiceDependencies {
     pub machine: Arc<Machine>,
     /// The workers that are waiting on this node for queued work.
     pub queues: QueueWatch,
+    /// Runs the work that grows with a user's input.
+    pub pool: Pool,
     /// The log of this node.
     pub log: Arc<dyn Log>,
     /// The leader, local or remote.
@@ -208,8 +211,6 @@ pub struct Service {
     override_reason: Option<Arc<str>>,
     /// Set only in the copy that [`Service::correcting`] returns.
     correction: Option<Arc<executions::corrections::RetryCorrection>>,
-    /// Whether validation may use other threads.
-    has_threads: Arc<std::sync::atomic::AtomicBool>,
 }
 
 impl fmt::Debug for Service {
@@ -241,7 +242,6 @@ impl Service {
             result_copies: Arc::default(),
             override_reason: None,
             correction: None,
-            has_threads: Arc::default(),
         }
     }
 

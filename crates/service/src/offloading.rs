@@ -1,13 +1,14 @@
-//! Moves work off the calling thread when user input can make it long: validating documents, and reading large runs.
+//! Passes work to the [pool](escapement_actors::pool) when user input can make it long: validating documents, searching
+//! schedules, and reading large runs.
 //!
 //! Invariant: a read that keeps much in memory while it waits takes its [turn](Service::take_turn) before it loads anything.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
+use escapement_actors::pool::{Lane, Pool};
 use escapement_boxed::boxed;
 use escapement_domain::task::parameters::Parameter;
-use escapement_executor::{is_quick_to_check, run_for_tenant, turn_for_tenant};
+use escapement_executor::{is_quick_to_check, turn_for_tenant};
 use escapement_formats::json::{self, Node, ValidationError};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -17,11 +18,33 @@ use crate::caller::Caller;
 /// Bytes of a definition whose validation is cheaper than passing it to another thread.
 const QUICK_DEFINITION_BYTES_MAX: usize = 8 * 1024;
 
-/// Whether validating a definition can take long. Its parameters' schemas are compiled, and check their defaults.
+/// The fields of a task whose validation is linear. A new field is validated in the pool until it is listed here.
+const QUICK_FIELDS: [&str; 12] = [
+    "name",
+    "description",
+    "kind",
+    "labels",
+    "timeout",
+    "retry",
+    "misfire",
+    "overlap",
+    "priority",
+    "jitter",
+    "delete_after",
+    "state",
+];
+/// The same for the types of a trigger and of an action.
+const QUICK_TYPES: [&str; 7] = ["manual", "once", "interval", "cron", "http", "queue", "builtin"];
+
+/// Whether validating a definition can take long.
 pub(crate) fn is_slow_definition(node: Node<'_>) -> bool {
-    let text = node.text();
-    // A key may be spelled with escapes.
-    text.len() > QUICK_DEFINITION_BYTES_MAX || text.contains("parameters") || text.contains("\\u")
+    let is_quick = |(name, value): &(String, Node<'_>)| match name.as_str() {
+        "trigger" | "action" => {
+            value.field("type").is_some_and(|it| QUICK_TYPES.contains(&it.text().trim_matches('"')))
+        }
+        name => QUICK_FIELDS.contains(&name),
+    };
+    node.text().len() > QUICK_DEFINITION_BYTES_MAX || !node.entries().unwrap_or_default().iter().all(is_quick)
 }
 
 /// Whether validating the values in a request can take long.
@@ -59,15 +82,18 @@ impl Service {
     #[boxed]
     pub async fn take_turn(&self, caller: &Caller, kind: LargeRead) -> ReadTurn {
         // Simulated nodes share a process, and with it the turns.
-        if !self.has_threads.load(Ordering::Relaxed) {
+        if self.deps.pool == Pool::Inline {
             return ReadTurn { _permit: None };
         }
         ReadTurn { _permit: turn_for_tenant(caller.tenant(), kind as u8).await }
     }
 
-    /// Lets validation use other threads from now on. The simulator does not call it, because it has only one.
-    pub fn validate_in_background(&self) {
-        self.has_threads.store(true, Ordering::Relaxed);
+    /// A copy that uses the pool's threads, which the service of a test does not.
+    #[cfg(any(test, feature = "testing"))]
+    #[must_use]
+    pub fn with_threads(&self) -> Self {
+        let deps = crate::ServiceDependencies { pool: Pool::Threads, ..(*self.deps).clone() };
+        Self { deps: deps.into(), ..self.clone() }
     }
 
     /// Runs `work` within the share of the caller's tenant.
@@ -85,11 +111,17 @@ impl Service {
         tenant: &str,
         work: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> T {
-        if !self.has_threads.load(Ordering::Relaxed) {
-            return work(self);
-        }
         let service = self.clone();
-        run_for_tenant(tenant, move || work(&service)).await
+        self.deps.pool.run(Lane::Reading, tenant, move || work(&service)).await
+    }
+
+    /// Runs work on one definition, schedule or set of values. It does not wait for the tenant's large reads.
+    pub(crate) async fn evaluate<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        self.deps.pool.run(Lane::Checking, caller.tenant(), work).await
     }
 
     /// Validates a document, on another thread if that is slow.
@@ -107,6 +139,6 @@ impl Service {
         let unreadable = |error: json::JsonError| {
             vec![ValidationError { pointer: String::new(), detail: error.to_string() }]
         };
-        self.compute(caller, move || check(json::parse(text.as_bytes()).map_err(unreadable)?)).await
+        self.evaluate(caller, move || check(json::parse(text.as_bytes()).map_err(unreadable)?)).await
     }
 }

@@ -1,6 +1,7 @@
 //! Submits a client's command to the leader, with a fresh command id.
 
 use escapement_actors::intent::{Intent, Submission};
+use escapement_actors::pool;
 use escapement_domain::command::{Client, Idempotency, Request};
 use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::response::Accepted;
@@ -73,6 +74,7 @@ impl Service {
             }
         }
 
+        pool::forbid_refusal();
         let response = match self.shard_settings() {
             None => self.deps.leader.submit(Submission { client, intent }).await?,
             Some(_) => Box::pin(self.shard_service().submit_on_shard(Submission { client, intent })).await?,

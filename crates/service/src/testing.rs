@@ -13,6 +13,7 @@ use escapement_actors::intent::{
     self, AgentBatch, AgentBatchReply, Heartbeat, Intent, Renewal, Renewed, Submission, SubmitError,
 };
 use escapement_actors::machine::Machine;
+use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Clock, Entropy, Leader, Leadership, Log, NoopObserver, UnlimitedDisk};
 use escapement_actors::projection::Projections;
 use escapement_actors::queue_watch::QueueWatch;
@@ -387,6 +388,7 @@ impl TestNode {
             name: "test".into(),
             machine: machine.clone(),
             queues,
+            pool: Pool::Inline,
             log: log.clone(),
             leader: Arc::new(TestLeader {
                 router,

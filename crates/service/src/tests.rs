@@ -104,7 +104,7 @@ async fn a_bulk_repeated_with_its_key_keeps_its_results_after_a_task_time_has_pa
     let bulk = |passed: &[usize]| {
         let mut tasks: Vec<ValidatedTask> = (0..3).map(|_| noop(&node.service)).collect();
         for (index, task) in tasks.iter_mut().enumerate() {
-            task.definition.name = format!("n{index}");
+            task.definition.name = format!("n{index}").into();
         }
         passed.iter().for_each(|index| tasks[*index].definition.trigger = long_ago());
         tasks.into_iter().map(Ok).collect()

@@ -66,6 +66,8 @@ pub(super) struct Target {
     pub(super) label: String,
     /// The TLS layer, if any.
     pub(super) securing: Option<Arc<dyn ConnectionSecurity>>,
+    /// Why the address must be loopback, if it must.
+    pub(super) remote_refusal: Option<&'static str>,
 }
 
 impl Target {
@@ -141,7 +143,17 @@ async fn refuse_for(requests: &mut mpsc::Receiver<Outgoing>, backoff: Duration, 
     }
 }
 
+fn is_loopback(address: &str) -> bool {
+    address.starts_with("localhost:")
+        || address.parse::<std::net::SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
+}
+
 async fn connect(target: &Target) -> Result<PeerStream, TransportError> {
+    if let Some(refusal) = target.remote_refusal
+        && !is_loopback(&target.address)
+    {
+        return Err(target.refused(format!("the address is not loopback: {refusal}")));
+    }
     let Some(securing) = &target.securing else {
         return perform_handshake(target, dial(target).await?).await.map(PeerStream::Plain);
     };

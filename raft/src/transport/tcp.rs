@@ -35,6 +35,7 @@ pub struct TcpTransport {
     securing: Option<Arc<dyn ConnectionSecurity>>,
     /// Addresses to try when a node is not at its membership address.
     fallback: BTreeMap<NodeId, String>,
+    remote_refusal: Option<&'static str>,
     stop: CancellationToken,
 }
 
@@ -69,7 +70,15 @@ impl TcpTransport {
         let stop = CancellationToken::new();
         runtime::spawn(server::accept(listener, dispatcher.clone(), securing.clone(), stop.clone()));
         let fallback = BTreeMap::new();
-        Ok(Self { dispatcher, links: Mutex::default(), address, securing, fallback, stop })
+        Ok(Self {
+            dispatcher,
+            links: Mutex::default(),
+            address,
+            securing,
+            fallback,
+            remote_refusal: None,
+            stop,
+        })
     }
 
     /// Sets fallback addresses for nodes that are not at their membership address. If all nodes move at once,
@@ -78,6 +87,13 @@ impl TcpTransport {
     #[must_use]
     pub fn with_fallback_addresses(mut self, fallback: BTreeMap<NodeId, String>) -> Self {
         self.fallback = fallback;
+        self
+    }
+
+    /// With a reason, connects only to loopback addresses, and refuses requests to others with that reason.
+    #[must_use]
+    pub fn with_remote_refusal(mut self, reason: Option<&'static str>) -> Self {
+        self.remote_refusal = reason;
         self
     }
 
@@ -134,6 +150,7 @@ impl TcpTransport {
                     disk,
                     label: label.clone(),
                     securing,
+                    remote_refusal: self.remote_refusal,
                 };
                 (member.clone(), Link::start(target))
             };
@@ -225,6 +242,7 @@ impl Transport for TcpTransport {
             disk,
             label: label.clone(),
             securing,
+            remote_refusal: self.remote_refusal,
         };
         let link = Link::start(target);
         let (reply, response) = oneshot::channel();

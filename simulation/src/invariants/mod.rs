@@ -9,6 +9,7 @@
 
 mod acknowledged;
 mod alone;
+pub mod api_keys;
 mod cancelled;
 mod capacity;
 mod chain;

@@ -24,7 +24,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
                 continue;
             }
             Event::TaskCreated { task, definition, .. } | Event::TaskUpdated { task, definition, .. } => {
-                (*task, definition.header().ok().map(|header| header.name))
+                (*task, definition.header().ok().map(|header| header.unscoped_name()))
             }
             Event::TaskDeleted { task, .. } => (*task, None),
             _ => continue,

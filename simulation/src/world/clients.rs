@@ -517,6 +517,7 @@ fn outcome_of_error(error: ServiceError) -> OperationOutcome {
         ServiceError::Invalid { .. }
         | ServiceError::Unprepared { .. }
         | ServiceError::ForceRequired { .. }
+        | ServiceError::KeyOwnsTasks { .. }
         | ServiceError::Rejected(_)
         | ServiceError::NoLeader
         | ServiceError::NotMember

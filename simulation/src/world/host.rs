@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
+use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Executors, Leadership, Observer, Storage, UnlimitedDisk};
 use escapement_actors::projection::{Projections, invalidate_output_index};
 use escapement_domain::command::{Programs, WorkerCapabilities};
@@ -341,6 +342,7 @@ impl StartInputs {
                 rules: ProcessRules::default(),
                 vault: Vault::default(),
                 messenger,
+                pool: Pool::Inline,
                 observer: Arc::new(LeadershipObserver { node: self.id, world: self.world.elections.clone() }),
                 newest_format: self.newest_format,
                 warnings: Vec::new(),

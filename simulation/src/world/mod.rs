@@ -10,6 +10,7 @@
 
 mod admission_changes;
 mod agents;
+pub mod api_keys;
 pub mod batches;
 mod callers;
 mod clients;

@@ -101,7 +101,7 @@ async fn create(world: &World, number: u64) -> TaskId {
     };
     loop {
         // An earlier try whose response was lost may have taken its name.
-        let name = format!("{}-{}", definition.name, world.context.now());
+        let name = format!("{}-{}", definition.name.unscoped(), world.context.now()).into();
         let task = ValidatedTask { definition: Definition { name, ..definition.clone() }, state: None };
         let created = world.call(REQUEST_TIMEOUT_MS, move |service| {
             async move {

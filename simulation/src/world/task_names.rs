@@ -21,18 +21,20 @@ pub(crate) fn kind_of(name: &str) -> &str {
 impl World {
     /// Numbers the definitions of an operation, except those that have the name of an existing task.
     pub(super) fn number_tasks(&self, tenant: &str, request: &mut ClientRequest, operation: usize) {
-        let is_unnumbered = |definition: &Definition| !definition.name.contains(NUMBER_SIGN);
+        let is_unnumbered = |definition: &Definition| !definition.name.unscoped().contains(NUMBER_SIGN);
         match request {
             ClientRequest::Create(definitions) | ClientRequest::CreateAll(definitions) => {
                 for (place, definition) in definitions.iter_mut().filter(|it| is_unnumbered(it)).enumerate() {
-                    definition.name = format!("{}{NUMBER_SIGN}{operation}.{place}", definition.name);
+                    definition.name =
+                        format!("{}{NUMBER_SIGN}{operation}.{place}", definition.name.unscoped()).into();
                 }
             }
             // An update renames its task only if it changes its kind.
             ClientRequest::Update(task, definition) if is_unnumbered(definition) => {
-                let present = self.name_of(tenant, *task).filter(|name| kind_of(name) == definition.name);
-                definition.name =
-                    present.unwrap_or_else(|| format!("{}{NUMBER_SIGN}{operation}", definition.name));
+                let present = self.name_of(tenant, *task).filter(|name| definition.name == kind_of(name));
+                definition.name = present
+                    .unwrap_or_else(|| format!("{}{NUMBER_SIGN}{operation}", definition.name.unscoped()))
+                    .into();
             }
             _ => {}
         }
@@ -51,13 +53,13 @@ impl World {
         if let Some((definition, name)) = definition.zip(self.name_of(tenant, task))
             && Capability::UniqueNames.is_in(format)
         {
-            definition.name = name;
+            definition.name = name.into();
         }
     }
 
     fn name_of(&self, tenant: &str, task: TaskId) -> Option<String> {
         let ledger = self.home(tenant).ledger.borrow();
         let task = ledger.state().task(ledger.state().tenant_number(tenant)?, task)?;
-        Some(task.definition.header().ok()?.name.to_owned())
+        Some(task.definition.header().ok()?.unscoped_name().to_owned())
     }
 }

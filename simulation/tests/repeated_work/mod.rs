@@ -83,3 +83,9 @@ fn an_occurrence_that_two_requests_repeat_is_found() {
 fn a_rerun_that_forgets_its_values_is_found() {
     check_found(Defect::ForgottenValues, "same-values");
 }
+
+#[test]
+#[ignore = "long"]
+fn a_retry_that_forgets_who_started_the_chain_is_found() {
+    check_found(Defect::ForgottenRequesters, "requesters");
+}

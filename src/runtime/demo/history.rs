@@ -121,7 +121,7 @@ impl History {
         let now = self.leader.now();
         let definition = read_task(document, &self.names, now)?.definition;
         let new_id = || vec![TaskId::from_parts(now.0.unsigned_abs(), SystemEntropy.bits())];
-        let task = self.names.entry(definition.name.clone()).or_insert_with(new_id)[0];
+        let task = self.names.entry(definition.name.unscoped().to_owned()).or_insert_with(new_id)[0];
         let created_at = self.end.minus(LENGTH);
         let timetable = Timetable::compile(&definition, task, created_at, Vec::new());
         let next = timetable.map_err(|error| error.to_string())?.next_after(now);

@@ -153,17 +153,19 @@ impl Cluster {
         if !raft.contains("election") {
             text += "heartbeat = \"50ms\"\nelection = [\"200ms\", \"400ms\"]\n";
         }
+        let is_local = self.members.values().all(|member| member.api.ip().is_loopback());
+        if !is_local {
+            text += "[tls]\ninsecure = true\n";
+        }
         text += &format!("[security]\njwt_key_file = \"{}\"\n", path("jwt.key"));
         if !self.settings.no_master_key {
             text += &format!("[storage]\nmaster_key_file = \"{}\"\n", path("master.key"));
         }
         text += &format!("[execution]\nslots = {slots}\nprocess_allow = [\"/bin/sh\", \"/bin/echo\"]\n");
+        // Scripts leave their evidence in the directories of their tests.
+        text += "sandbox = false\n";
         // The target is on the same network as the nodes.
-        let targets = if self.members.values().all(|member| member.api.ip().is_loopback()) {
-            "127.0.0.0/8"
-        } else {
-            "10.0.0.0/8"
-        };
+        let targets = if is_local { "127.0.0.0/8" } else { "10.0.0.0/8" };
         text += &format!("egress_allow = [\"{targets}\"]\n");
         text += &self.extra_sections;
         fs::write(self.configuration(), text).expect("written");

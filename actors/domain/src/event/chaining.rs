@@ -43,6 +43,9 @@ pub enum RunEvent {
         /// The step that is reopened although its condition is not met.
         #[serde(with = "Since::<19>")]
         forced: Option<Box<ForcedStep>>,
+        /// Who retries it, and who has asked for the steps that it recalls.
+        #[serde(with = "Since::<26>")]
+        requesters: Box<[Arc<str>]>,
     },
 }
 

@@ -25,7 +25,7 @@ pub struct Binding {
     pub step: Option<Arc<str>>,
     /// Its item of the step's matrix, as a JSON object.
     pub matrix: Option<Sealed>,
-    /// For a workflow: who started it, published its event, or started or retried the chain that led to it.
+    /// Who has asked for it, if it is a workflow or another task follows it; and who has joined it by its key.
     pub requesters: BTreeSet<Arc<str>>,
     /// Its host, in a run on each host.
     #[serde(with = "Since::<20>")]

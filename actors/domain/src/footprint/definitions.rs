@@ -88,7 +88,7 @@ footprint! {
         flat: is_join, allows_failure, workspace, split, delivery, is_whole_task, reads_commit;
     }
     ActionExtension, 304 {
-        heap: script, inherited, workspace, uses, path, checkout;
+        heap: script, inherited, workspace, uses, path, secrets_in_artifacts, checkout, credentials;
         flat: reboots, millicpus;
     }
     CheckoutOptions, 56 {
@@ -96,7 +96,7 @@ footprint! {
         flat: lfs, submodules;
     }
     HttpAction, 120 {
-        heap: method, url, headers, body;
+        heap: method, url, headers, body, secrets_in_artifacts;
         flat: completion, junit;
     }
     ProcessAction, 296 {

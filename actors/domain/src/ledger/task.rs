@@ -126,7 +126,7 @@ impl TaskRow {
             self.after_since = at;
         }
 
-        self.name = definition.name.as_str().into();
+        self.name = definition.name.unscoped().into();
         self.labels = rules.claims.iter().flat_map(|claims| &claims.labels).cloned().collect();
         self.trigger = definition.trigger.has_schedule().then(|| definition.trigger.clone());
         self.dates = definition.date_rules();

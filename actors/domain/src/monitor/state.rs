@@ -61,7 +61,7 @@ impl MonitorSettings {
             chosen => chosen,
         };
         let run_limit = definition.execution_timeout.map_or(run_limit, |whole| whole.min(run_limit));
-        Self { slug: slug_of(&definition.name).into(), period, grace, run_limit, is_migrated }
+        Self { slug: slug_of(definition.name.unscoped()).into(), period, grace, run_limit, is_migrated }
     }
 }
 

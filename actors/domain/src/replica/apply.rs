@@ -203,6 +203,7 @@ impl<'a> ApplyContext<'a> {
         if let Some(task) = task {
             self.replica.number_run(task, &mut event);
             self.replica.assign_role(task, &mut event);
+            self.replica.bind_requesters(task, self.client, &mut event);
             if task.rules.has_parameters || task.rules.has_title || task.rules.is_workflow() {
                 self.charge(self.replica.bind_parameters(task, self.client, &mut event));
             }

@@ -1,7 +1,7 @@
 //! Fixes the values of a task's parameters, and a workflow's requesters, in the event that creates or
 //! reopens an execution.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Replica;
@@ -14,7 +14,6 @@ use crate::counting::{RunKind, RunRole, Values, overrides};
 use crate::event::Event;
 use crate::execution::binding::Binding;
 use crate::execution::state::Occurrence;
-use crate::identifier::TaskId;
 use crate::json::{Alteration, Json};
 use crate::task::definition::Definition;
 use crate::task::parameters;
@@ -103,21 +102,15 @@ impl Replica {
 
         let (values, bytes) = parameters::values_and_cost(&parameters, given.as_ref(), &cause);
         let timer = binding.as_ref().and_then(|binding| binding.timer.clone());
-        let mut requesters = BTreeSet::new();
-        if task.rules.is_workflow() || resumed.is_some() {
-            requesters.extend(client.map(|client| client.subject.clone()));
-            if let Some(occurrence) = occurrence {
-                requesters.extend(self.indirect_requesters(task.id, occurrence));
-                requesters.extend(self.deferred_requester(task.slot, occurrence));
-            }
-            requesters.extend(binding.iter().flat_map(|binding| &binding.requesters).cloned());
-            requesters.extend(timer.iter().map(|timer| timer.set_by.clone()));
-        } else if let Some(keyed) =
-            binding.as_ref().filter(|binding| binding.extension.key.is_some() || role.is_again)
-        {
-            // A retried job keeps the requesters who joined it, and a rerun the one who asked for it.
-            requesters.clone_from(&keyed.requesters);
-        }
+        // Older formats keep only those who have joined a job, and the one who has asked for a rerun.
+        let is_kept = |given: &&Binding| {
+            self.supports(Capability::KeptRequesters) || given.extension.key.is_some() || role.is_again
+        };
+        let requesters = if task.rules.is_workflow() || resumed.is_some() {
+            self.requesters_of_start(task, client, occurrence, binding.as_deref())
+        } else {
+            binding.as_deref().filter(is_kept).map(|given| given.requesters.clone()).unwrap_or_default()
+        };
         let title = title.map(|title| {
             // A title has few references, each of which may be to all values.
             work += JSON_BYTE_COST * bytes * braces::after_openings(&title).count();
@@ -200,34 +193,5 @@ impl Replica {
     fn may_lease_values(&self, task: &Task) -> bool {
         self.supports(Capability::LeaseRules)
             && (task.rules.is_workflow() || matches!(task.rules.requirement, Requirement::Queue(_)))
-    }
-
-    /// Who published the event of an occurrence, or started or retried an execution that it follows.
-    pub(super) fn indirect_requesters(&self, task: TaskId, occurrence: Occurrence) -> Vec<Arc<str>> {
-        match occurrence {
-            Occurrence::Event(event) => {
-                let event = self.publications.get(event).into_iter();
-                event.flat_map(|event| event.publisher.iter().chain(&event.sender)).cloned().collect()
-            }
-            Occurrence::After { run, .. } => {
-                self.chains.run(run).into_iter().flat_map(|run| &run.requesters).cloned().collect()
-            }
-            Occurrence::Called { step, .. } => {
-                let run = self.executions.get(&step).and_then(|step| self.workflow_run(step.run()));
-                run.map(|run| run.requesters().to_vec()).unwrap_or_default()
-            }
-            Occurrence::Joined { .. } => self.chains.requesters_of_join(task, occurrence),
-            _ => Vec::new(),
-        }
-    }
-
-    /// Who moved an occurrence, or started its backfill or its caller. The scheduler opens its execution later.
-    pub(super) fn deferred_requester(&self, slot: u32, occurrence: Occurrence) -> Option<Arc<str>> {
-        match occurrence {
-            Occurrence::Moved(at) => self.tasks.get(slot)?.activity.moved_by.get(&at).cloned(),
-            Occurrence::Called { step, .. } => self.executions.get(&step)?.requested_by.clone(),
-            Occurrence::Backfill { backfill, .. } => self.backfills.get(&backfill)?.requested_by.clone(),
-            _ => None,
-        }
     }
 }

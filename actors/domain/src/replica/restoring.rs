@@ -9,6 +9,7 @@
 //!
 //! Does not contain: the size limits of log entries, because nothing waits on this work.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -81,6 +82,21 @@ impl Replica {
         step.recall_restored_loans();
         step.lose_at_most_once_executions();
         step.follow();
+        records
+    }
+
+    /// Lets all API keys wait for a confirmation, as the entry at `index`, and returns the records. It first adopts the
+    /// format that this needs, unless `format_max` is older.
+    pub fn suspend_api_keys(&mut self, index: u64, stamp: Stamp, format_max: u8) -> Vec<Record> {
+        let tenants = BTreeSet::from_iter(self.security.api_keys.keys().map(|(tenant, _)| *tenant));
+        let mut records = Vec::new();
+        let mut step = ApplyContext::new(self, index, stamp, None, &mut records);
+        for tenant in tenants {
+            if Capability::KeySuspensions.is_in(format_max) {
+                step.adopt_format(Capability::KeySuspensions.since());
+            }
+            step.suspend_restored_keys(tenant);
+        }
         records
     }
 

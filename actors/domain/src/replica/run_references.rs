@@ -76,7 +76,7 @@ impl Replica {
         }
 
         let mut values = run_values::identity(id, BindingExtension::of(binding).number, scheduled_at);
-        values.insert(TASK_NAME.into(), Json::Text(definition.name.clone()));
+        values.insert(TASK_NAME.into(), Json::Text(definition.name.unscoped().to_owned()));
         values.extend(offsets.iter().flat_map(|it| run_values::dates(it.face(scheduled_at), it.name())));
         let dates = match self.callers_from(caller).last() {
             Some(first) => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
+use super::api_keys::KeyRotation;
 use super::apply::{ApplyContext, check_limit};
 use crate::activity::Activity;
 use crate::capability::Capability;
@@ -21,7 +22,8 @@ use crate::limits::{
 use crate::record::Record;
 use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
-use crate::security::{API_KEY_SUBJECT, ApiKey, SecretScope, SecurityEvent, SecurityRequest};
+use crate::security::{API_KEY_SUBJECT, ApiKey, SecretScope, SecurityEvent, SecurityRequest, Suspension};
+use crate::session::SignOuts;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 
@@ -59,11 +61,17 @@ pub struct StoredApiKey {
     pub created_by: Arc<str>,
     /// When its use was last recorded.
     pub used_at: Option<Timestamp>,
+    /// Its latest rotation.
+    #[serde(with = "Since::<26>")]
+    pub rotation: Option<Box<KeyRotation>>,
+    /// The reasons for which it does not authenticate.
+    #[serde(with = "Since::<26>")]
+    pub suspensions: Vec<Suspension>,
 }
 
 footprint! {
     StoredApiKey, 256 {
-        heap: key, created_by;
+        heap: key, created_by, rotation, suspensions;
         flat: created_at, used_at;
     }
 }
@@ -106,7 +114,7 @@ footprint! {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Security {
     pub(super) secrets: Counted<(TenantId, Arc<str>), StoredSecret>,
-    api_keys: Counted<(TenantId, Arc<str>), StoredApiKey>,
+    pub(super) api_keys: Counted<(TenantId, Arc<str>), StoredApiKey>,
     /// The tenant and name of each key, by its global ID.
     by_id: BTreeMap<u64, (TenantId, Arc<str>)>,
     /// By their `jti`.
@@ -117,15 +125,18 @@ pub struct Security {
     disabled_users: Counted<(TenantId, Arc<str>), DisabledUser>,
     /// The person behind each API key, by its subject. It outlives the key, as the runs that the key started do.
     #[serde(with = "Since::<23>")]
-    key_creators: Counted<(TenantId, Arc<str>), Arc<str>>,
+    pub(super) key_creators: Counted<(TenantId, Arc<str>), Arc<str>>,
     /// By name.
     #[serde(with = "Since::<23>")]
     grants: Counted<(TenantId, Arc<str>), StoredGrant>,
+    /// The ended dashboard sessions, by their `sub`.
+    #[serde(with = "Since::<26>")]
+    pub(super) sign_outs: Counted<(TenantId, Arc<str>), SignOuts>,
 }
 
 account! {
     Security {
-        counted: secrets, api_keys, revoked_tokens, disabled_users, key_creators, grants;
+        counted: secrets, api_keys, revoked_tokens, sign_outs, disabled_users, key_creators, grants;
         free: by_id = "an entry is small beside its key";
     }
 }
@@ -162,8 +173,13 @@ impl Security {
     /// The API key that acts as `subject`, if that is the subject of a key which exists.
     #[must_use]
     pub fn api_key_of(&self, tenant: TenantId, subject: &str) -> Option<&ApiKey> {
-        let name = subject.strip_prefix(API_KEY_SUBJECT)?;
-        self.api_keys.get(&(tenant, name.into())).map(|stored| &stored.key)
+        self.api_key_named(tenant, subject.strip_prefix(API_KEY_SUBJECT)?).map(|stored| &stored.key)
+    }
+
+    /// A tenant's API key.
+    #[must_use]
+    pub fn api_key_named(&self, tenant: TenantId, name: &str) -> Option<&StoredApiKey> {
+        self.api_keys.get(&(tenant, name.into()))
     }
 
     /// A tenant's API keys, by name.
@@ -171,7 +187,8 @@ impl Security {
         of(&self.api_keys, tenant)
     }
 
-    /// The person who created an API key, directly or through other keys. Any other subject stands for itself.
+    /// The person who got the latest secret of an API key, directly or through other keys. Any other subject stands for
+    /// itself.
     #[must_use]
     pub fn person_behind<'a>(&'a self, tenant: TenantId, mut subject: &'a Arc<str>) -> &'a Arc<str> {
         // Keys from before format 23 name only their creator, and replaced keys can name each other.
@@ -242,6 +259,7 @@ impl Security {
             self.api_keys.insert(owner, stored);
         }
         self.revoked_tokens.extend(transfer.entries(&source.revoked_tokens));
+        self.sign_outs.extend(transfer.entries(&source.sign_outs));
         self.disabled_users.extend(transfer.entries(&source.disabled_users));
     }
 
@@ -250,6 +268,7 @@ impl Security {
     pub(super) fn inherit_revocations(&mut self, transfer: Transfer) {
         let tokens: Vec<_> = transfer.entries(&self.revoked_tokens).collect();
         self.revoked_tokens.extend(tokens);
+        self.inherit_sign_outs(transfer);
         for (owner, disabled) in transfer.entries(&self.disabled_users).collect::<Vec<_>>() {
             if let Some(name) = owner.1.strip_prefix(API_KEY_SUBJECT) {
                 self.remove_api_key(&(transfer.to, name.into()));
@@ -261,6 +280,7 @@ impl Security {
 
     pub(super) fn forget_revocations(&mut self, tenant: TenantId) {
         self.revoked_tokens.retain(|(owner, _), _| *owner != tenant);
+        self.sign_outs.retain(|(owner, _), _| *owner != tenant);
         self.disabled_users.retain(|(owner, _), _| *owner != tenant);
     }
 }
@@ -316,12 +336,20 @@ impl Replica {
                 let owner = (tenant, key.name.clone());
                 security.remove_api_key(&owner);
                 security.by_id.insert(key.id, owner.clone());
-                let created_at = at;
-                let created_by = by.clone();
-                let stored = StoredApiKey { key: key.clone(), created_at, created_by, used_at: None };
+                let stored = StoredApiKey {
+                    key: key.clone(),
+                    created_at: at,
+                    created_by: by.clone(),
+                    used_at: None,
+                    rotation: None,
+                    suspensions: Vec::new(),
+                };
                 security.api_keys.insert(owner, stored);
             }
-            SecurityEvent::ApiKeyRevoked { name, .. } => security.remove_api_key(&(tenant, name.clone())),
+            SecurityEvent::ApiKeyRevoked { name, .. } => {
+                security.remove_api_key(&(tenant, name.clone()));
+                security.sign_outs.remove(&(tenant, ApiKey::subject(name).into()));
+            }
             SecurityEvent::ApiKeyUsed { name, .. } => {
                 if let Some(stored) = security.api_keys.get_mut(&(tenant, name.clone())) {
                     stored.used_at = Some(at);
@@ -336,6 +364,9 @@ impl Replica {
                 let revoked_by = by.clone();
                 let revoked = RevokedToken { expires_at: *expires_at, revoked_at, revoked_by };
                 security.revoked_tokens.insert((tenant, id.clone()), revoked);
+            }
+            SecurityEvent::SignedOut { session, .. } => {
+                security.end_session((tenant, by.clone()), *session, at)
             }
             SecurityEvent::UserDisabled { subject, .. } => {
                 let disabled = DisabledUser { disabled_at: at, disabled_by: by.clone() };
@@ -354,6 +385,10 @@ impl Replica {
             SecurityEvent::AccessRevoked { name, .. } => {
                 drop(security.grants.remove(&(tenant, name.clone())))
             }
+            SecurityEvent::ApiKeyRotated { .. }
+            | SecurityEvent::ApiKeysSuspended { .. }
+            | SecurityEvent::ApiKeysResumed { .. }
+            | SecurityEvent::ApiKeysConfirmed { .. } => security.evolve_api_keys(record, event),
             // Audit only; no decision depends on it.
             SecurityEvent::Noted { .. } => {}
         }
@@ -380,6 +415,7 @@ impl ApplyContext<'_> {
                 (SecurityEvent::SecretDeleted { name: name.clone(), since }, Accepted::Done)
             }
             SecurityRequest::CreateApiKey { key, .. } => {
+                self.require_access()?;
                 if security.api_keys.contains_key(&(tenant, key.name.clone())) {
                     return Err(Rejection::ApiKeyExists { name: key.name.clone(), since });
                 }
@@ -414,9 +450,16 @@ impl ApplyContext<'_> {
                 let since = Since;
                 (SecurityEvent::TokenRevoked { id, expires_at, since }, Accepted::Done)
             }
-            SecurityRequest::DisableUser { subject, .. } => return self.disable(subject),
+            SecurityRequest::RotateApiKey { name, id, digest, expires_at, overlap, .. } => {
+                return self.rotate_api_key(name, *id, *digest, *expires_at, *overlap);
+            }
+            SecurityRequest::ConfirmApiKeys { names, .. } => return self.confirm_api_keys(names),
+            SecurityRequest::DisableUser { subject, kept_keys, .. } => {
+                return self.disable(subject, kept_keys);
+            }
             SecurityRequest::EnableUser { subject, .. } => {
                 self.set_disabled(subject, false);
+                self.resume_keys_of(subject);
                 return Ok(Accepted::Done);
             }
             SecurityRequest::PutGrant { name, grant, .. } => {
@@ -436,6 +479,7 @@ impl ApplyContext<'_> {
                     stored.ok_or(Rejection::NoSuchGrant { name: name.clone(), since: Since })?.grant.clone();
                 (SecurityEvent::AccessRevoked { name: name.clone(), grant, since: Since }, Accepted::Done)
             }
+            SecurityRequest::SignOut { session, .. } => return self.sign_out(*session),
             SecurityRequest::Note { activities, .. } => return self.note(activities),
             SecurityRequest::Reencrypt { items, .. } => return self.reencrypt(items),
         };
@@ -504,11 +548,14 @@ impl ApplyContext<'_> {
         Ok(Accepted::Done)
     }
 
-    fn disable(&mut self, subject: &Arc<str>) -> Result<Accepted, Rejection> {
+    fn disable(&mut self, subject: &Arc<str>, kept_keys: &[Arc<str>]) -> Result<Accepted, Rejection> {
         if self.replica.security.disabled_users_of(self.tenant).count() >= DISABLED_USERS_MAX {
             return Err(too_many("disabled users", DISABLED_USERS_MAX));
         }
+        self.require_api_keys(kept_keys)?;
+
         self.set_disabled(subject, true);
+        self.suspend_keys_of(subject, kept_keys);
         Ok(Accepted::Done)
     }
 

@@ -6,12 +6,15 @@
 //!
 //! Invariant: an edit changes no instant at or before its own time, and gives no occurrence a second instant.
 
-use std::sync::Arc;
+mod moves;
+
+use std::sync::{Arc, Mutex, PoisonError};
 
 use chrono_tz::Tz;
 use serde::{Deserialize, Serialize};
 
-use super::open_days::{MOVE_DAYS_MAX, OpenDays};
+use self::moves::{Move, MoveSearch};
+use super::open_days::OpenDays;
 use super::zone::Zone;
 use super::{Calendar, LocalClock, Plan, Schedule, ScheduleError};
 use crate::day::{DAY_MILLIS, Day};
@@ -19,9 +22,6 @@ use crate::identifier::TaskId;
 use crate::task::trigger::Trigger;
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
-
-/// The days with occurrences that one search examines. More than the longest moves in both directions.
-const SEARCHED_DAYS_MAX: usize = 1_500;
 
 /// Finds a calendar by its name.
 pub type FindCalendar<'a> = &'a dyn Fn(&str) -> Option<Arc<Calendar>>;
@@ -162,7 +162,7 @@ pub(super) struct DatedInstant {
 }
 
 /// A cron expression or a recurrence rule on business days. Dates are day numbers.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct BusinessSchedule {
     pub(super) base: Schedule,
     /// The base without clock changes. An occurrence that leaves the day of a change gets its regular time back.
@@ -170,38 +170,24 @@ pub(super) struct BusinessSchedule {
     pub(super) rule: BusinessDays,
     pub(super) day_starts_at: u32,
     days: OpenDays,
+    recent: RecentMoves,
 }
+
+/// The moves around the date of the latest search, which the other occurrences of that date need too. It is only a cache.
+#[derive(Debug, Default)]
+struct RecentMoves(Mutex<Option<(Day, Vec<Move>)>>);
+
+impl PartialEq for RecentMoves {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for RecentMoves {}
 
 impl BusinessSchedule {
     fn clock(&self) -> BusinessClock {
         BusinessClock::new(LocalClock(self.base.zone()), self.day_starts_at)
-    }
-
-    /// The date to which a version of the calendar moves a date.
-    fn target(&self, version: usize, source: i64) -> Option<i64> {
-        let step = |from: i64, direction: i64| {
-            let following = (1..).map(|distance| from + direction * distance);
-            let mut near = following.take_while(|day| (day - source).abs() <= MOVE_DAYS_MAX);
-            near.find(|day| self.days.is_open(version, *day))
-        };
-        let rolled = match self.rule.roll {
-            _ if self.days.is_open(version, source) => source,
-            Roll::Skip => return None,
-            Roll::Previous => step(source, -1)?,
-            Roll::Next => step(source, 1)?,
-        };
-        (0..self.rule.offset.unsigned_abs())
-            .try_fold(rolled, |day, _| step(day, self.rule.offset.signum().into()))
-    }
-
-    /// The number of days in a direction beyond which no occurrence can move to a date.
-    fn reach(&self, date: i64, direction: i64) -> i64 {
-        let of_version = |version| {
-            let mut open =
-                (1..MOVE_DAYS_MAX).filter(|distance| self.days.is_open(version, date + direction * distance));
-            open.nth(self.rule.offset.unsigned_abs().into()).unwrap_or(MOVE_DAYS_MAX)
-        };
-        (0..=self.days.edits().len()).map(of_version).max().unwrap_or(MOVE_DAYS_MAX)
     }
 
     /// The reading of the first regular occurrence at or after a reading.
@@ -216,96 +202,52 @@ impl BusinessSchedule {
         std::iter::successors(from(first), move |date| from(date + 1))
     }
 
-    /// Whether a version of the calendar has a run on a date.
-    fn runs_on(&self, version: usize, date: i64) -> bool {
-        let last = date + self.reach(date, 1);
-        let mut sources = self.sources_from(date - self.reach(date, -1)).take_while(|source| *source <= last);
-        sources.any(|source| self.target(version, source) == Some(date))
-    }
-
-    /// The date on which an occurrence at this time of day is due, given its date in each version of the calendar.
-    fn after_edits(&self, targets: &[Option<i64>], time: i64) -> Option<i64> {
-        let mut target = targets[0];
-        for (before, edit) in self.days.edits().iter().enumerate() {
-            let edited = self.clock().reading(edit.at);
-            let is_past = |date: i64| date * DAY_MILLIS + time <= edited;
-            if target.is_some_and(is_past) {
-                break;
-            }
-            target = match targets[before + 1] {
-                // It cannot move into the past. It stays where it is, unless it would have met a run there.
-                Some(date) if is_past(date) => target.filter(|_| !self.runs_on(before, date)),
-                later => later,
-            };
-        }
-        target
-    }
-
-    /// The first instant after `after` that an occurrence of one date gets.
-    fn first_of(&self, source: i64, after: Timestamp) -> Option<DatedInstant> {
+    /// The first instant after `after` that the occurrences of a move get.
+    fn first_of(&self, moved: &Move, after: Timestamp) -> Option<DatedInstant> {
         let clock = self.clock();
-        let own = Day(i32::try_from(source).ok()?);
-        let targets =
-            Vec::from_iter((0..=self.days.edits().len()).map(|version| self.target(version, source)));
+        let own = Day(i32::try_from(moved.source).ok()?);
+        let date = Day(i32::try_from(moved.target).ok()?);
+        let start = moved.source * DAY_MILLIS + moved.times.start;
+        let end = moved.source * DAY_MILLIS + moved.times.end;
 
-        // An edit divides the date into the times that were due, and those that were not.
-        let mut bounds = vec![0, DAY_MILLIS];
-        if targets.iter().any(|target| *target != targets[0]) {
-            bounds.extend(
-                self.days.edits().iter().map(|edit| clock.reading(edit.at).rem_euclid(DAY_MILLIS) + 1),
-            );
-            bounds.sort_unstable();
-        }
-
-        let first_between = |bounds: &[i64]| {
-            let target = self.after_edits(&targets, bounds[0])?;
-            let date = Day(i32::try_from(target).ok()?);
-            let dated = |at| DatedInstant { at, moved_from: (date != own).then_some(own), date };
-
-            let shift = (target - source) * DAY_MILLIS;
-            let start = source * DAY_MILLIS + bounds[0];
-            let end = source * DAY_MILLIS + bounds[1];
-            if shift == 0 {
-                // A clock change can put the last occurrence of a date after the start of the next one.
-                let start_of = |date| self.base.start_of(date, self.day_starts_at);
-                let from = clock.instant(start).max(start_of(own));
-                let until =
-                    if bounds[1] == DAY_MILLIS { start_of(Day(own.0 + 1)) } else { clock.instant(end) };
-                let next = self.base.next_after(after.max(Timestamp(from.0 - 1)));
-                return next.filter(|at| *at < until).map(dated);
+        let at = if date == own {
+            // A clock change can put the last occurrence of a date after the start of the next one.
+            let start_of = |date| self.base.start_of(date, self.day_starts_at);
+            let until =
+                if moved.times.end == DAY_MILLIS { start_of(Day(own.0 + 1)) } else { clock.instant(end) };
+            if until <= after {
+                return None;
             }
-
+            let from = clock.instant(start).max(start_of(own));
+            self.base.next_after(after.max(Timestamp(from.0 - 1))).filter(|at| *at < until)?
+        } else {
+            let shift = (moved.target - moved.source) * DAY_MILLIS;
             let first = self.regular_from(start.max(clock.reading(after) - shift + 1));
             let readings = std::iter::successors(first, |reading| self.regular_from(reading + 1));
             readings
                 .take_while(|reading| *reading < end)
                 .map(|it| clock.instant(it + shift))
-                .find(|at| *at > after)
-                .map(dated)
+                .find(|at| *at > after)?
         };
-        bounds.windows(2).filter_map(first_between).min()
+        (at <= Timestamp::MAX).then_some(DatedInstant { at, moved_from: (date != own).then_some(own), date })
     }
 
     /// The first occurrence after `after`.
     pub(super) fn next_after(&self, after: Timestamp) -> Option<DatedInstant> {
-        let clock = self.clock();
         let after = after.clamp(Timestamp(Timestamp::MIN.0 - 1), Timestamp::MAX);
-        let today = i64::from(clock.date(after).0);
+        let today = self.clock().date(after);
 
-        let mut best = None;
-        let mut last = i64::MAX;
-        for source in self.sources_from(today - self.reach(today, -1)).take(SEARCHED_DAYS_MAX) {
-            if source > last {
+        let mut recent = self.recent.0.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.take_if(|(date, _)| *date != today);
+        let (_, moves) = recent.get_or_insert_with(|| (today, MoveSearch::new(self).around(today)));
+
+        let mut best: Option<DatedInstant> = None;
+        for moved in moves.iter() {
+            // After a clock change, the instants of two adjacent dates can overlap.
+            if best.is_some_and(|best| moved.target > i64::from(best.date.0) + 1) {
                 break;
             }
-            let Some(found) = self.first_of(source, after).filter(|it| it.at <= Timestamp::MAX) else {
-                continue;
-            };
-            let date = clock.date(found.at);
-            if best.is_none_or(|best| found < best) {
-                best = Some(found);
-                last = i64::from(date.0) + self.reach(date.0.into(), 1);
-            }
+            best = best.into_iter().chain(self.first_of(moved, after)).min();
         }
         best
     }
@@ -356,6 +298,7 @@ impl Schedule {
             rule: rule.clone(),
             day_starts_at,
             days,
+            recent: RecentMoves::default(),
         })))
     }
 

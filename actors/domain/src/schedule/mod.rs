@@ -228,6 +228,14 @@ impl Schedule {
         Some(Timestamp(next * 1_000))
     }
 
+    /// Whether every search for an instant takes a few steps, whatever the user has written.
+    pub(crate) fn is_quick(&self) -> bool {
+        match &self.0 {
+            Plan::Never | Plan::Once(_) | Plan::Interval { .. } | Plan::Cron { .. } => true,
+            Plan::Rule { .. } | Plan::Several { .. } | Plan::Business(_) => false,
+        }
+    }
+
     /// The zone that defines the schedule's local days; UTC if it has none.
     #[must_use]
     pub fn zone(&self) -> Tz {

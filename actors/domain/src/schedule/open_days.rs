@@ -1,5 +1,7 @@
 //! The business days of a calendar, now and before its recent edits. Days are day numbers; no time zone data is read.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::calendar::{Calendar, CalendarMode};
@@ -13,6 +15,8 @@ pub(super) const MOVE_DAYS_MAX: i64 = 366;
 /// The edits that a calendar remembers.
 const EDITS_MAX: usize = 32;
 const EDIT_WORDS: usize = 12;
+/// The days whose bits share a word.
+const BLOCK_DAYS: i64 = 64;
 /// An edit remembers its effect on this many days before and after its own. That is more than an occurrence can move.
 const EDIT_REACH_DAYS: i64 = EDIT_WORDS as i64 * 32;
 
@@ -33,9 +37,16 @@ impl CalendarEdit {
         i64::from(Day::in_utc(self.at).0) - EDIT_REACH_DAYS
     }
 
-    fn flips(&self, day: i64) -> bool {
-        let Ok(bit) = usize::try_from(day - self.first_day()) else { return false };
-        self.flipped.get(bit / 64).is_some_and(|word| word >> (bit % 64) & 1 == 1)
+    /// One bit for each day of a block that it has opened or closed.
+    fn flips_in(&self, block: i64) -> u64 {
+        let bit = block * BLOCK_DAYS - self.first_day();
+        let word = |index: i64| {
+            let stored = usize::try_from(index).ok().and_then(|index| self.flipped.get(index));
+            u128::from(stored.copied().unwrap_or(0))
+        };
+        let index = bit.div_euclid(BLOCK_DAYS);
+        let both = (word(index + 1) << BLOCK_DAYS) | word(index);
+        u64::try_from((both >> bit.rem_euclid(BLOCK_DAYS)) & u128::from(u64::MAX)).unwrap_or(0)
     }
 }
 
@@ -66,9 +77,68 @@ impl OpenDays {
         &self.edits
     }
 
-    pub(super) fn is_open(&self, version: usize, day: i64) -> bool {
-        let is_open_now = self.listed.contains(day) == self.are_listed_open;
-        self.edits[version..].iter().fold(is_open_now, |is_open, edit| is_open != edit.flips(day))
+    fn is_open_now(&self, day: i64) -> bool {
+        self.listed.contains(day) == self.are_listed_open
+    }
+}
+
+/// The open days of every version as bits, so that counting 100 of them takes a few steps. It grows with the days that are read.
+pub(super) struct DayIndex<'a> {
+    days: &'a OpenDays,
+    /// For each block of days, one word for each version.
+    blocks: BTreeMap<i64, Vec<u64>>,
+}
+
+impl<'a> DayIndex<'a> {
+    pub(super) fn of(days: &'a OpenDays) -> Self {
+        Self { days, blocks: BTreeMap::new() }
+    }
+
+    fn word(&mut self, version: usize, block: i64) -> u64 {
+        let days = self.days;
+        let words = self.blocks.entry(block).or_insert_with(|| {
+            let open = (0..BLOCK_DAYS).filter(|bit| days.is_open_now(block * BLOCK_DAYS + bit));
+            let mut words = vec![open.fold(0_u64, |word, bit| word | (1 << bit)); days.edits.len() + 1];
+            for (before, edit) in days.edits.iter().enumerate().rev() {
+                words[before] = words[before + 1] ^ edit.flips_in(block);
+            }
+            words
+        });
+        words[version]
+    }
+
+    pub(super) fn is_open(&mut self, version: usize, day: i64) -> bool {
+        (self.word(version, day.div_euclid(BLOCK_DAYS)) >> day.rem_euclid(BLOCK_DAYS)) & 1 == 1
+    }
+
+    /// The day that is this many open days after `from`, or before it if `steps` is negative. `None` beyond the longest move.
+    pub(super) fn nth_open(&mut self, version: usize, from: i64, steps: i64) -> Option<i64> {
+        if steps == 0 {
+            return Some(from);
+        }
+        let direction = steps.signum();
+        let mut left = steps.abs();
+        let mut distance = 1;
+        while distance <= MOVE_DAYS_MAX {
+            // The rest of this day's block, with the nearest day in the lowest bit.
+            let day = from + direction * distance;
+            let word = self.word(version, day.div_euclid(BLOCK_DAYS));
+            let bit = day.rem_euclid(BLOCK_DAYS);
+            let passed = if direction > 0 { bit } else { BLOCK_DAYS - 1 - bit };
+            let mut rest = (if direction > 0 { word } else { word.reverse_bits() }) >> passed;
+
+            let open = i64::from(rest.count_ones());
+            if left <= open {
+                for _ in 1..left {
+                    rest &= rest - 1;
+                }
+                distance += i64::from(rest.trailing_zeros());
+                return (distance <= MOVE_DAYS_MAX).then_some(from + direction * distance);
+            }
+            left -= open;
+            distance += BLOCK_DAYS - passed;
+        }
+        None
     }
 }
 
@@ -89,7 +159,7 @@ impl Calendar {
     pub(crate) fn open_days_before(&self, date: Day) -> impl Iterator<Item = Day> + use<> {
         let days = OpenDays::of(self);
         let earlier = (1..).map(move |distance| Day(date.0 - distance)).take(MOVE_DAYS_MAX as usize);
-        earlier.filter(move |day| days.is_open(0, day.0.into()))
+        earlier.filter(move |day| days.is_open_now(day.0.into()))
     }
 
     /// The calendar as a client wrote it.
@@ -109,7 +179,7 @@ impl Calendar {
         let mut edit = CalendarEdit { at, flipped: [0; EDIT_WORDS] };
         for (bit, day) in (0..EDIT_WORDS * 64).zip(edit.first_day()..) {
             edit.flipped[bit / 64] |=
-                u64::from(before.is_open(0, day) != after.is_open(0, day)) << (bit % 64);
+                u64::from(before.is_open_now(day) != after.is_open_now(day)) << (bit % 64);
         }
 
         let mut edits = earlier.extension.edits.clone();

@@ -85,6 +85,9 @@ pub struct HttpAction {
     /// Whether the target delivers a `JUnit` XML report: as its response, or with its callback.
     #[serde(with = "Since::<23>")]
     pub junit: bool,
+    /// See [`Action::secrets_in_artifacts`].
+    #[serde(with = "Since::<26>")]
+    pub secrets_in_artifacts: Vec<String>,
 }
 
 /// How an attempt of an HTTP action completes.
@@ -185,6 +188,25 @@ impl Action {
                 Some(env)
             }
             _ => None,
+        }
+    }
+
+    /// The patterns of the files that a program or container keeps.
+    #[must_use]
+    pub fn artifacts(&self) -> &[String] {
+        match self {
+            Self::Process(ProcessAction { artifacts, .. })
+            | Self::Container(ContainerAction { artifacts, .. }, _) => artifacts,
+            _ => &[],
+        }
+    }
+
+    /// The secrets that its artifacts may contain: names of secrets, `parameters.NAME` and `id_token`.
+    #[must_use]
+    pub fn secrets_in_artifacts(&self) -> &[String] {
+        match self {
+            Self::Http(call) => &call.secrets_in_artifacts,
+            _ => &self.extension().secrets_in_artifacts,
         }
     }
 

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::action::Action;
 use super::claims::PerKey;
+use super::name::TaskName;
 use super::parameters::Parameter;
 use super::retry_on::RetryOn;
 use super::trigger::Trigger;
@@ -27,7 +28,7 @@ use crate::workflow::{HostOrder, Step, StepWork, Workspace, add_set_up};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
     /// The name, which is unique in its tenant unless an older format has created the task.
-    pub name: String,
+    pub name: TaskName,
     /// A human-readable description.
     pub description: String,
     /// The kind of work.
@@ -133,17 +134,36 @@ pub struct Author {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub struct DefinitionHeader<'a> {
     /// The display name.
-    pub name: &'a str,
+    pub(crate) name: &'a str,
     /// A human-readable description.
     pub description: &'a str,
     /// The kind of work.
     pub kind: Kind,
 }
 
+impl<'a> DefinitionHeader<'a> {
+    /// The name.
+    #[must_use]
+    pub fn task_name(&self) -> TaskName {
+        self.name.into()
+    }
+
+    /// Whether the name passes a filter.
+    pub fn name_passes(&self, filter: impl FnOnce(&str) -> bool) -> bool {
+        filter(self.name)
+    }
+
+    /// The text of the name, without a check of who reads it. See [`TaskName`].
+    #[must_use]
+    pub fn unscoped_name(&self) -> &'a str {
+        self.name
+    }
+}
+
 impl Definition {
     /// A minimal definition, with defaults for all other fields.
     #[must_use]
-    pub fn new(name: impl Into<String>, trigger: Trigger, action: Action) -> Self {
+    pub fn new(name: impl Into<TaskName>, trigger: Trigger, action: Action) -> Self {
         Self {
             name: name.into(),
             description: String::new(),

@@ -20,6 +20,7 @@ pub mod forecast;
 pub mod inputs;
 pub mod listening;
 mod misfire;
+pub mod name;
 #[doc(hidden)]
 pub mod parameter_kinds;
 pub mod parameters;

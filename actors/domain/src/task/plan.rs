@@ -109,6 +109,14 @@ impl Timetable {
         Ok(Self { early: task.ran_early().to_vec(), ..timetable })
     }
 
+    /// Whether every search for an allowed instant takes a few steps, so that a thread that serves all tenants may run it.
+    #[must_use]
+    pub fn is_quick(&self) -> bool {
+        // A new field must be judged here.
+        let Self { schedule, calendars, day_starts_at: _, start_at: _, end_at: _, early: _ } = self;
+        schedule.is_quick() && calendars.is_empty()
+    }
+
     /// The first instant strictly after `after`, within `start_at` and `end_at`, whatever the calendars say;
     /// none that ran early.
     #[must_use]

@@ -3,7 +3,7 @@
 //! Invariant: every type that has a text is taken apart without `..`, so a new field does not compile until it is
 //! classified here. A field that is bound to `_` is shown to every reader as it was written, and braces in it are text.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::action::{Action, ContainerAction, HttpAction, KubernetesJob, Mount, Operation, ProcessAction};
 use super::claims::PerKey;
@@ -18,6 +18,18 @@ use crate::workflow::{Approval, Axis, Call, CallAuthor, CheckoutOptions, Step, S
 /// The owner of the texts of a task's workspace. Each action has a copy of them, so they are visited repeatedly.
 pub const WORKSPACE: &str = "/workspace";
 
+/// What the variable of a reusable step's input begins with.
+pub const INPUT_PREFIX: &str = "INPUT_";
+/// In the variable of one value of a list or a map, it stands between the input and the key.
+pub const INPUT_KEY_SEPARATOR: &str = "__";
+
+/// The inputs that a standard step declares credentials. They are not stored, so they also apply to the copies of that step
+/// which earlier releases have saved.
+#[must_use]
+pub fn standard_credentials(uses: &str) -> &'static [&'static str] {
+    if uses == "ssh" { &["key"] } else { &[] }
+}
+
 /// How a text is searched for credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
@@ -25,6 +37,10 @@ pub enum Content {
     Public,
     /// Free text.
     Words,
+    /// An input that its step declares a credential.
+    Credential,
+    /// The script of a reusable step, which gets its credentials as inputs. Every reader sees it.
+    StepScript,
     /// A URL to call.
     Url,
     /// The URL of a repository.
@@ -132,6 +148,34 @@ impl Fields<'_> {
     fn entries(&mut self, field: &str, class: Class, values: &mut BTreeMap<String, String>) {
         for (name, value) in values {
             self.visit(field, Slot::Entry(name), class, value);
+        }
+    }
+
+    /// Visits an action's variables, among which are the inputs of its reusable step.
+    fn variables(&mut self, env: &mut BTreeMap<String, String>, extension: &ActionExtension) {
+        let Some(uses) = &extension.uses else { return self.entries("env", INPUT, env) };
+        let is_declared = |variable: &str| {
+            let Some(input) = variable.strip_prefix(INPUT_PREFIX) else { return false };
+            let input = input.split(INPUT_KEY_SEPARATOR).next().unwrap_or_default().to_ascii_lowercase();
+            extension.credentials.contains(&input) || standard_credentials(uses).contains(&input.as_str())
+        };
+
+        // The variable of a list or a map has only its keys.
+        let inputs = env.keys().filter(|name| name.starts_with(INPUT_PREFIX));
+        let mut collections = BTreeSet::new();
+        for (collection, _) in inputs.filter_map(|name| name.split_once(INPUT_KEY_SEPARATOR)) {
+            collections.insert(collection.to_owned());
+        }
+
+        for (name, value) in env {
+            let content = if collections.contains(name) {
+                Content::Public
+            } else if is_declared(name) {
+                Content::Credential
+            } else {
+                Content::Words
+            };
+            self.visit("env", Slot::Entry(name), Class(content, References::Secrets), value);
         }
     }
 }
@@ -299,7 +343,16 @@ impl Action {
     pub fn visit_texts(&mut self, owner: &str, visitor: Visitor<'_>) {
         let mut fields = Fields { owner, visitor };
         match self {
-            Self::Http(HttpAction { method, url, headers, body, completion: _, junit: _ }) => {
+            Self::Http(HttpAction {
+                method,
+                url,
+                headers,
+                body,
+                completion: _,
+                junit: _,
+                secrets_in_artifacts,
+            }) => {
+                fields.items("secrets_in_artifacts", NAME, secrets_in_artifacts);
                 fields.text("method", NAME, method);
                 fields.text("url", Class(Content::Url, References::Secrets), url);
                 fields.optional("body", Class(Content::Json, References::Secrets), body);
@@ -357,7 +410,7 @@ fn visit_process(process: &mut ProcessAction, fields: &mut Fields<'_>) {
         }
     }
     fields.optional("stdin", INPUT, stdin);
-    fields.entries("env", INPUT, env);
+    fields.variables(env, extension);
     fields.optional("user", NAME, user);
     fields.optional("directory", NAME, directory);
     fields.items("artifacts", NAME, artifacts);
@@ -383,7 +436,7 @@ fn visit_container(container: &mut ContainerAction, fields: &mut Fields<'_>) {
     fields.text("image", NAME, image);
     fields.items(interpreter_field(extension).unwrap_or("entrypoint"), INPUT, entrypoint);
     fields.items("command", INPUT, command);
-    fields.entries("env", INPUT, env);
+    fields.variables(env, extension);
     for (index, Mount { source, target, read_only: _ }) in mounts.iter_mut().enumerate() {
         fields.text(&format!("mounts/{index}/source"), NAME, source);
         fields.text(&format!("mounts/{index}/target"), NAME, target);
@@ -413,14 +466,18 @@ fn visit_extension(extension: &mut ActionExtension, fields: &mut Fields<'_>) {
         inherited: _,
         workspace,
         reboots: _,
-        uses: _,
+        uses,
         path,
         checkout,
         millicpus: _,
+        secrets_in_artifacts,
+        credentials: _,
     } = extension;
     fields.items("path", NAME, path);
+    fields.items("secrets_in_artifacts", NAME, secrets_in_artifacts);
     if let Some(Script { text, interpreter: _ }) = script {
-        fields.text("script", Class(Content::Words, References::Literal), text);
+        let content = if uses.is_some() { Content::StepScript } else { Content::Words };
+        fields.text("script", Class(content, References::Literal), text);
     }
     if let Some(workspace) = workspace {
         workspace.visit_texts(fields.visitor);

@@ -91,6 +91,12 @@ impl Packs {
             if self.has_last_row(file)? {
                 break;
             }
+            // A process that was killed may have left packs that are not synced.
+            let open = self.kept.read().get(&file).copied().filter(|kept| !kept.finished);
+            if let Some(open) = open {
+                self.files.append(&name(file, &open), open.length, &[])?;
+                self.files.sync()?;
+            }
             self.index(file)?;
         }
         Ok(())

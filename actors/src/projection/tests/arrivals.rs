@@ -59,7 +59,7 @@ fn arrived(rounds: u32, pruned: usize) -> (World, Vec<Record>) {
 }
 
 /// The files of a node that repairs damage.
-struct Repairable(Arc<FakeFiles>);
+pub(super) struct Repairable(pub(super) Arc<FakeFiles>);
 
 impl Files for Repairable {
     fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {

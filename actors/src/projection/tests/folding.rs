@@ -277,7 +277,7 @@ fn a_success_is_recorded_with_all_its_attempts() {
     assert_eq!(row.result_text(), Some("{\"ok\":true}"));
     let outcomes: Vec<_> = row.attempts.iter().map(|attempt| (attempt.number, attempt.outcome)).collect();
     assert_eq!(outcomes, [(1, Some(Outcome::Failed)), (2, Some(Outcome::Succeeded))]);
-    assert_eq!(row.attempts[0].error.as_deref(), Some("exit code 1"));
+    assert_eq!(row.attempts[0].error, Some("exit code 1".into()));
     assert_eq!(row.error, None, "the last attempt had none");
     assert!(row.fired_at <= row.started_at && row.started_at < row.finished_at);
     assert!(row.attempts[0].token < row.attempts[1].token);

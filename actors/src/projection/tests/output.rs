@@ -67,6 +67,38 @@ fn lines_are_read_in_order_from_memory_and_from_storage() {
 }
 
 #[test]
+fn output_that_was_written_ahead_outlives_the_process_and_is_stored_once() {
+    local(async {
+        let storage = Arc::new(FakeStorage::default());
+        let files = Arc::new(super::arrivals::Repairable(storage.files()));
+        let start = || CapturedOutput::open(storage.clone(), files.clone()).expect("intact");
+        let [flushed, first, second] = [1, 2, 3].map(|number| ExecutionId::from_parts(1, number << 100));
+        let output = start();
+        let ahead = |execution| output.write_ahead(std::iter::once((execution, TenantId(1))));
+        let end = async |execution| {
+            OutputCapture(output.clone()).sink(TenantId(1), execution, 1).write(chunk("done"));
+            ahead(execution).expect("buffered output").await.expect("written");
+        };
+        assert!(ahead(flushed).is_none(), "an attempt without output waits for nothing");
+
+        end(flushed).await;
+        let written = files.list("output").expect("memory");
+        storage.write(output.flush().expect("buffered output")().expect("synced")).expect("memory");
+        ahead(flushed).expect("it is being flushed").await.expect("written");
+        output.flushed();
+        assert_eq!(files.list("output").expect("memory"), written);
+
+        end(first).await;
+        end(second).await;
+        for output in [output.clone(), start()] {
+            for execution in [flushed, first, second] {
+                assert_eq!(texts(&output, execution, None, 10), ["done"]);
+            }
+        }
+    });
+}
+
+#[test]
 fn an_upload_continues_after_what_was_written_before_a_restart() {
     let storage = Arc::new(FakeStorage::default());
     let execution = ExecutionId::from_parts(1, 1);

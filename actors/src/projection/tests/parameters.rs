@@ -54,7 +54,7 @@ fn parameters_are_stored_once_and_outlive_their_events_with_their_execution() {
         for (task, keep_executions) in [(ORDINARY, None), (KEPT_LONGER, Some(Span::seconds(86_400)))] {
             let text = Parameter { schema: r#"{"type":"string"}"#.into(), default: None, from: None };
             let parameters = [("text".into(), text)].into();
-            let name = format!("task-{task}");
+            let name = format!("task-{task}").into();
             world.create(
                 "acme",
                 task,

@@ -25,7 +25,7 @@ fn run_jobs(world: &mut World) {
         world.create(
             "acme",
             task,
-            &Definition { name: format!("t{task}"), parameters, ..world::definition() },
+            &Definition { name: format!("t{task}").into(), parameters, ..world::definition() },
         );
     }
 

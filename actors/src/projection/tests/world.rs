@@ -117,7 +117,7 @@ impl World {
         // Names are unique, and most tests use one definition for all of their tasks.
         let mut definition = definition.clone();
         if id != 1 && definition.name == "nightly" {
-            definition.name = format!("nightly {id}");
+            definition.name = format!("nightly {id}").into();
         }
         let definition = &definition;
         let task = NewTask {

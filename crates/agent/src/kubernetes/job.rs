@@ -284,6 +284,7 @@ impl JobBuilder<'_> {
         let (namespace, mut template) = self.allowed(&written).map_err(not_allowed)?;
         let (secrets, tokens) = (std::mem::take(&mut order.secrets), std::mem::take(&mut order.id_tokens));
         let mut masked: Vec<String> = secrets.values().chain(tokens.values()).flatten().cloned().collect();
+        masked.extend(escapement_executor::literal_credentials(&mut order.action));
         let (order, name) = (attempt_order(id, order), name_of(id));
         let hidden = escapement_executor::secret_values(&order);
         masked.extend_from_slice(&hidden);
@@ -307,7 +308,7 @@ impl JobBuilder<'_> {
             result_bytes_max: order.result_bytes_max,
             output_bytes: self.rules.output_limit(&action.limits),
             container,
-            has_secret: !variables.secret.is_empty(),
+            has_secret: !variables.secret.is_empty() || !masked.is_empty(),
             is_script: action.extension.script.is_some(),
         };
         let labels = json!({ AGENT_LABEL: self.agent, ATTEMPT_LABEL: name, "escapement/task": terms.task });

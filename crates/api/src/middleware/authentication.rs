@@ -3,6 +3,7 @@
 //! Invariant: a valid token is never rejected because of invalid tokens from the same address. Does not
 //! contain: authorization.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv4Addr};
@@ -15,12 +16,13 @@ use actix_web::http::header::AUTHORIZATION;
 use actix_web::{HttpMessage as _, HttpRequest};
 use escapement_domain::activity::{ActivityKind, SignIn};
 use escapement_domain::replica::CLUSTER_TENANT;
+use escapement_domain::session::{EndedSession, SessionId};
 use escapement_domain::shard::original_of;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::Cidr;
 use escapement_security::reloadable::Reloadable;
 use escapement_security::{
-    ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, Role, TokenError, VerifiedToken, bearer,
+    ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, Role, SessionKey, TokenError, VerifiedToken, bearer,
 };
 use escapement_service::{AuditedAction, Service, ServiceError};
 use escapement_telemetry::CorrelationId;
@@ -31,7 +33,7 @@ use governor::{Quota, RateLimiter};
 use parking_lot::Mutex;
 
 use super::client_address;
-use crate::pages::OnceLink;
+use crate::pages::{OnceLink, token_in};
 use crate::problem::Problem;
 use crate::router;
 use crate::shards::proxy::Journey;
@@ -39,6 +41,8 @@ use crate::shards::proxy::Journey;
 /// Invalid tokens allowed per address, as a burst and then per minute. The same limit applies to sign-in
 /// steps.
 const INVALID_TOKENS_PER_MINUTE: NonZeroU32 = NonZeroU32::MIN.saturating_add(59);
+/// Sign-outs allowed per user, as a burst and then per minute. Each one is an event, and needs no permission.
+const SIGN_OUTS_PER_MINUTE: NonZeroU32 = NonZeroU32::MIN.saturating_add(59);
 /// Number of tracked clients above which idle ones are evicted.
 const TRACKED_CLIENTS_MAX: usize = 10_000;
 /// Minimum interval between this node's attempts to record the use of an API key, until the cluster confirms
@@ -62,6 +66,8 @@ pub struct Admission {
     /// Limits sign-in steps, because each one calls the identity provider.
     #[cfg(feature = "oidc")]
     sign_ins: Limiter<IpAddr>,
+    /// Limits sign-outs by tenant and subject.
+    sign_outs: Limiter<(String, String)>,
     /// Limits requests by tenant and subject.
     per_caller: Reloadable<Option<Limiter<(String, String)>>>,
     /// When the use of each API key was last recorded.
@@ -110,7 +116,6 @@ impl Admission {
         requests_per_second: Option<NonZeroU32>,
         once: Option<OnceLink>,
     ) -> Self {
-        service.validate_in_background();
         Self {
             service: service.clone(),
             keys,
@@ -118,6 +123,7 @@ impl Admission {
             invalid_tokens: Limiter::new(Quota::per_minute(INVALID_TOKENS_PER_MINUTE), service),
             #[cfg(feature = "oidc")]
             sign_ins: Limiter::new(Quota::per_minute(INVALID_TOKENS_PER_MINUTE), service),
+            sign_outs: Limiter::new(Quota::per_minute(SIGN_OUTS_PER_MINUTE), service),
             per_caller: Reloadable::new(
                 requests_per_second.map(|limit| Limiter::new(Quota::per_second(limit), service)),
             ),
@@ -163,6 +169,18 @@ impl Admission {
         ClusterKey::of(&self.keys, self.service.vault())
     }
 
+    fn session_key(&self) -> SessionKey {
+        SessionKey::of(&self.keys, self.service.vault())
+    }
+
+    /// The token and the session in a session's cookie. Any other credential is its own token.
+    pub(crate) fn open_session<'c>(&self, credential: &'c str) -> (Cow<'c, str>, Option<SessionId>) {
+        match SessionKey::is_cookie(credential).then(|| self.session_key().open(credential)).flatten() {
+            Some((token, session)) => (token.into(), Some(session)),
+            None => (credential.into(), None),
+        }
+    }
+
     /// The token in the `Authorization` header. A malformed header counts as an invalid token.
     pub(crate) fn bearer_token<'r>(&self, request: &'r HttpRequest) -> Result<&'r str, Problem> {
         let header = request.headers().get(AUTHORIZATION).map(|value| value.to_str().unwrap_or("-"));
@@ -190,7 +208,7 @@ impl Admission {
 
     /// As [`Admission::verify`], also for a credential whose tenant is on another shard. Counts against no limit.
     pub(crate) async fn verify_on_shards(&self, token: &str) -> Result<Verified, ServiceError> {
-        self.keys.await_key_of(token).await;
+        self.keys.await_key_of(&self.open_session(token).0).await;
         self.verify_on_shards_at(token, self.service.now()).await
     }
 
@@ -203,7 +221,19 @@ impl Admission {
         if grants.iter().all(|grant| roles.contains(grant)) { Ok(()) } else { Err(TokenError::Revoked) }
     }
 
-    async fn verify_on_shards_at(&self, token: &str, now: Timestamp) -> Result<Verified, ServiceError> {
+    async fn verify_on_shards_at(&self, credential: &str, now: Timestamp) -> Result<Verified, ServiceError> {
+        let (token, session) = self.open_session(credential);
+        let verified = self.verify_token_on_shards(&token, now).await?;
+        let (Ok((user, _)), Some(session)) = (&verified, session) else { return Ok(verified) };
+
+        let shards = self.service.shard_service();
+        if shards.directory().is_some() && shards.is_signed_out_at_home(user, session).await {
+            return Ok(Err(TokenError::SignedOut));
+        }
+        Ok(self.service.access_service().check_not_signed_out(user, session).and(verified))
+    }
+
+    async fn verify_token_on_shards(&self, token: &str, now: Timestamp) -> Result<Verified, ServiceError> {
         let verified = self.verify(token, now);
         let shards = self.service.shard_service();
         if shards.directory().is_none() {
@@ -233,19 +263,45 @@ impl Admission {
     }
 
     /// Checks the token of a request that is still open. Counts against no limit.
-    pub fn check_again(&self, token: &str) -> Result<(), TokenError> {
+    pub fn check_again(&self, credential: &str) -> Result<(), TokenError> {
+        let (token, session) = self.open_session(credential);
         // The leeway for the issuer's clock would use up the five seconds within which a stream has to close.
-        self.verify(token, self.service.now().plus(Keys::LEEWAY)).map(drop)
+        let (user, _) = self.verify(&token, self.service.now().plus(Keys::LEEWAY))?;
+        session.map_or(Ok(()), |session| self.service.access_service().check_not_signed_out(&user, session))
     }
 
-    /// Validates a token for the dashboard and records the sign-in.
-    pub fn admit_session(&self, token: &str, with: SignIn, request: &HttpRequest) -> Result<(), Problem> {
+    /// Validates a token for the dashboard, records the sign-in, and returns the value of the session's cookie. That
+    /// value cannot sign in itself, or a copy of it could outlive its session.
+    pub fn admit_session(&self, token: &str, with: SignIn, request: &HttpRequest) -> Result<String, Problem> {
         let principal = self.holder_of(token, request).map_err(|error| self.refuse(request, error))?;
         if principal.limits.is_some() {
             return Err(Problem::forbidden("limited API keys cannot sign in to the dashboard"));
         }
         self.record(ActivityKind::SignedIn(with), Some(&principal), request);
-        Ok(())
+        if !self.service.access_service().supports_sessions() {
+            return Ok(token.to_owned());
+        }
+        let cookie = self.session_key().seal(token, self.service.now(), self.service.entropy());
+        Ok(cookie.ok_or(TokenError::Malformed)?)
+    }
+
+    /// The session that a user's request to sign out ends; `None` if the cookie is a bare token.
+    pub fn session_to_end(
+        &self,
+        user: &Principal,
+        request: &HttpRequest,
+    ) -> Result<Option<EndedSession>, Problem> {
+        let (token, Some(id)) = self.open_session(token_in(request.headers()).unwrap_or_default()) else {
+            return Ok(None);
+        };
+        let counted = self.sign_outs.count(&(user.tenant.clone(), user.subject.clone()));
+        counted.map_err(|wait| Problem::rate_limited("you are still signed in: too many sign-outs", wait))?;
+
+        let expires_at = match ApiKeyText::read(&token) {
+            Some(_) => None,
+            None => Some(self.keys.verify_token(&token, self.service.now())?.expires_at),
+        };
+        Ok(Some(EndedSession { id, expires_at }))
     }
 
     /// Whether a user whom an identity provider has authenticated has a role or a grant. Another shard's grants are unknown.
@@ -257,7 +313,7 @@ impl Admission {
             || self.service.shard_service().directory().is_some()
     }
 
-    /// Mints a token for a user whom an identity provider has authenticated.
+    /// Begins a session for a user whom an identity provider has authenticated, and returns the value of its cookie.
     #[cfg(feature = "oidc")]
     pub fn admit_oidc_user(
         &self,
@@ -279,8 +335,7 @@ impl Admission {
         });
         let token = self.keys.mint_with_groups(subject, tenant, roles, &groups, session, self.service.now());
         let token = token.map_err(|error| Problem::forbidden(error.to_string()))?;
-        self.admit_session(&token, SignIn::IdentityProvider, request)?;
-        Ok(token)
+        self.admit_session(&token, SignIn::IdentityProvider, request)
     }
 
     /// Counts a step of an identity provider sign-in against the limit of the client's address.

@@ -13,8 +13,8 @@ use escapement_security::{Principal, TokenError};
 use escapement_service::ServiceError;
 
 use super::entry::Shared;
-use super::limited_keys;
 use super::revocation::Credential;
+use super::{limited_keys, turns};
 use crate::access::Access;
 use crate::handlers::agent_protocol;
 use crate::pages::token_in;
@@ -64,10 +64,18 @@ async fn serve_here(
     };
     let serve = async |request: ServiceRequest| {
         let response = match authorize(route, principal, request.request(), shared).await {
-            Ok(()) if access.is_page() && !request.method().is_safe() => {
-                shared.pages.submit(shared, request, next).await?
+            Ok(()) => {
+                let head = request.request().clone();
+                let is_form = access.is_page() && !request.method().is_safe();
+                let handler =
+                    if is_form { shared.pages.submit(shared, request, next) } else { next.call(request) };
+                match turns::serve(shared.service.clock(), &head, handler).await {
+                    Some(response) => response?,
+                    None => {
+                        ServiceResponse::from_err(refusal(shared, access, ServiceError::Busy.into()), head)
+                    }
+                }
             }
-            Ok(()) => next.call(request).await?,
             Err(problem) => request.error_response(refusal(shared, access, problem)),
         };
         Ok::<_, Error>(shared.forwarder.complete(&shared.service, response).await)

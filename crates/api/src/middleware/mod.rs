@@ -7,3 +7,4 @@ pub mod entry;
 pub mod forwarding;
 pub mod limited_keys;
 pub mod revocation;
+mod turns;

@@ -129,6 +129,7 @@ impl Problem {
         let unprocessable = |code, title| Self::new(StatusCode::UNPROCESSABLE_ENTITY, code, title, detail);
         match rejection {
             RejectionExtension::MemoryFull(..) => unprocessable("quota_reached", "Memory limit reached"),
+            RejectionExtension::LostAccess(..) => Self::forbidden(detail),
             RejectionExtension::NoSuchBulkOperation(_) => Self::not_found(detail),
             RejectionExtension::Rerun(..) => {
                 Self::new(StatusCode::CONFLICT, "rerun_refused", "Rerun refused", detail)

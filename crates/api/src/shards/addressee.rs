@@ -185,9 +185,10 @@ async fn of_public_route(request: &HttpRequest, body: &[u8], shared: &Shared) ->
 }
 
 async fn of_token(token: &str, shared: &Shared) -> Found {
-    match ApiKeyText::read(token) {
+    let (token, _) = shared.admission.open_session(token);
+    match ApiKeyText::read(&token) {
         Some(key) => owner(OpaqueCredential::ApiKey(key.id, key.digest), shared).await,
-        None => Ok(shared.admission.tenant_in(token).await.and_then(|tenant| named(&tenant, true))),
+        None => Ok(shared.admission.tenant_in(&token).await.and_then(|tenant| named(&tenant, true))),
     }
 }
 

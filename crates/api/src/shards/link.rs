@@ -36,6 +36,7 @@ pub(crate) const ROUTE: Entry = Entry {
     address: Address::Page(actix_web::http::Method::POST, LINK_PATH),
     access: Access::Public,
     body_bytes_max: LINK_MESSAGE_BYTES_MAX,
+    is_streamed: false,
     handler: |route| route.to(receive),
 };
 const SIGNATURE: &str = "escapement-link";

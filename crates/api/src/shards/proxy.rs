@@ -3,10 +3,13 @@
 //! The receiver authenticates the client itself. Invariant: a request that may have had an effect on one node is not
 //! sent to another.
 
+use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::body::SizedStream;
+use actix_web::dev::Payload;
 use actix_web::http::StatusCode;
 use actix_web::http::header::AUTHORIZATION;
 use actix_web::web::Bytes;
@@ -15,7 +18,10 @@ use escapement_domain::record::Hash;
 use escapement_service::ServiceError;
 use escapement_service::shards::HOPS_MAX;
 use escapement_telemetry::CorrelationId;
-use reqwest::{RequestBuilder, Response, Url};
+use futures::channel::mpsc;
+use futures::{SinkExt as _, StreamExt as _, stream};
+use parking_lot::Mutex;
+use reqwest::{Body, RequestBuilder, Response, Url};
 
 use super::addressee::is_ping;
 use super::link::{HttpShardLink, root_cause};
@@ -23,6 +29,7 @@ use crate::middleware::entry::{CORRELATION_ID, Shared};
 use crate::middleware::forwarding::{Relayed, target};
 use crate::problem::Problem;
 use crate::request::IDEMPOTENCY_KEY;
+use crate::streaming::{StreamedBody, content_length};
 
 /// The header with a signed [`Journey`].
 const JOURNEY: &str = "escapement-shard";
@@ -89,13 +96,39 @@ pub(crate) fn refuse_if_forwarded(request: &HttpRequest) -> Result<(), Problem> 
     Ok(())
 }
 
+/// The body of a request on its way to another shard.
+pub(super) enum OutgoingBody {
+    Whole(Bytes),
+    /// A try that cannot connect takes nothing from it, so the next node still gets all of it.
+    Streamed(Arc<Mutex<mpsc::Receiver<io::Result<Bytes>>>>),
+}
+
+impl OutgoingBody {
+    /// Passes a body on while it arrives. The client needs a stream that is `Send`, and the payload is not.
+    pub(super) fn streamed(request: &HttpRequest, payload: Payload) -> Self {
+        // The other shard enforces the limit of the route.
+        let mut body = StreamedBody::new(request.headers(), payload, usize::MAX, "");
+        let (mut sender, chunks) = mpsc::channel(0);
+        actix_web::rt::spawn(async move {
+            while let Some(chunk) = body.chunk().await.transpose() {
+                let has_failed = chunk.is_err();
+                let chunk = chunk.map_err(|problem| io::Error::other(problem.detail().to_owned()));
+                if sender.send(chunk).await.is_err() || has_failed {
+                    break;
+                }
+            }
+        });
+        Self::Streamed(Arc::new(Mutex::new(chunks)))
+    }
+}
+
 /// A request on its way to another shard.
 pub(super) struct Outgoing<'a> {
     pub(super) shared: &'a Shared,
     pub(super) link: &'a HttpShardLink,
     pub(super) request: &'a HttpRequest,
     pub(super) journey: &'a Journey,
-    pub(super) body: Bytes,
+    pub(super) body: OutgoingBody,
 }
 
 impl Outgoing<'_> {
@@ -155,14 +188,24 @@ impl Outgoing<'_> {
         ];
         let own: Vec<(&str, String)> =
             own.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-        let mut outgoing = link.client.request(method, url).body(body.clone());
+        let (body, length) = match body {
+            OutgoingBody::Whole(bytes) => (Body::from(bytes.clone()), Some(bytes.len() as u64)),
+            OutgoingBody::Streamed(chunks) => {
+                let chunks = chunks.clone();
+                let chunks = stream::poll_fn(move |context| chunks.lock().poll_next_unpin(context));
+                (Body::wrap_stream(chunks), content_length(request.headers()))
+            }
+        };
+        let mut outgoing = link.client.request(method, url).body(body);
         for (name, value) in request.headers() {
             if !HOP_BY_HOP.contains(&name.as_str()) && own.iter().all(|(other, _)| name != *other) {
                 outgoing = outgoing.header(name.as_str(), value.as_bytes());
             }
         }
-        if !request.method().is_safe() {
-            outgoing = outgoing.header("content-length", body.len());
+        if !request.method().is_safe()
+            && let Some(length) = length
+        {
+            outgoing = outgoing.header("content-length", length);
         }
         Some(own.into_iter().fold(outgoing, |outgoing, (name, value)| outgoing.header(name, value)))
     }

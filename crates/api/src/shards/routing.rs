@@ -2,7 +2,7 @@
 //!
 //! To a handler, a tenant that was handed over looks empty. So the tenant's stay is checked again after the handler,
 //! and if it has ended, the response is discarded and the request is repeated. While a move is under way, writes get an
-//! idempotency key for that.
+//! idempotency key for that. A large upload is not held in memory, so only its client can repeat it.
 //!
 //! Invariant: a request is repeated only if that cannot apply a command twice.
 
@@ -27,7 +27,7 @@ use tokio::time::{sleep, timeout};
 
 use super::addressee::{self, is_ping};
 use super::link::HttpShardLink;
-use super::proxy::{Journey, Outgoing};
+use super::proxy::{Journey, Outgoing, OutgoingBody};
 use crate::access::Access;
 use crate::handlers::agent_protocol::SYNC_PATH;
 use crate::handlers::monitors::body::BODY_TIMEOUT as PING_BODY_TIMEOUT;
@@ -136,6 +136,9 @@ impl Routed<'_> {
                     if let Some(response) = self.serve_here(visit, &mut journey, &handler).await? {
                         return Ok(response);
                     }
+                    if self.is_streamed() {
+                        break;
+                    }
                     request.extensions_mut().remove::<Principal>();
                 }
                 _ if shards.is_importing(tenant) => break,
@@ -148,7 +151,11 @@ impl Routed<'_> {
     }
 
     async fn forward(&mut self, shard: &str, journey: &Journey) -> Result<ServiceResponse, Problem> {
-        let body = self.body().await?;
+        let start = self.body().await?;
+        let body = match self.is_streamed() {
+            true => OutgoingBody::streamed(&self.request.clone(), self.take_payload()),
+            false => OutgoingBody::Whole(start),
+        };
         let outgoing =
             Outgoing { shared: self.shared, link: self.link, request: &self.request, journey, body };
         Ok(ServiceResponse::new(self.request.clone(), outgoing.send(shard).await?))
@@ -208,14 +215,26 @@ impl Routed<'_> {
     }
 
     fn local(&mut self) -> ServiceRequest {
-        let payload = self
-            .body
-            .clone()
-            .map_or_else(|| Payload::take(&mut self.payload), |(body, _)| Payload::from(body));
-        ServiceRequest::from_parts(self.request.clone(), payload)
+        ServiceRequest::from_parts(self.request.clone(), self.take_payload())
     }
 
-    /// Reads the body. An oversized one is cut just above the limit, and its handler refuses it.
+    /// Whether the body has files, and only its start was read.
+    fn is_streamed(&self) -> bool {
+        self.route.entry.is_streamed && self.body.as_ref().is_some_and(|(start, limit)| start.len() > *limit)
+    }
+
+    /// The body from its beginning. A streamed one can be taken only once.
+    fn take_payload(&mut self) -> Payload {
+        match self.body.clone() {
+            Some((start, _)) if self.is_streamed() => {
+                Payload::from(stream::iter([Ok(start)]).chain(Payload::take(&mut self.payload)).boxed_local())
+            }
+            Some((body, _)) => Payload::from(body),
+            None => Payload::take(&mut self.payload),
+        }
+    }
+
+    /// Reads the body. An oversized one is cut just above the limit, and its handler refuses or streams it.
     async fn body(&mut self) -> Result<Bytes, Problem> {
         let routes = matched(&self.request).into_iter().flat_map(|resource| &resource.routes);
         let bytes_max = routes.map(|route| route.entry.body_bytes_max).max().unwrap_or(BODY_BYTES_MAX);

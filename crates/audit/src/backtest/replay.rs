@@ -294,13 +294,19 @@ impl<'a> Replay<'a> {
         recorded: Option<&Saved>,
     ) -> Result<(), String> {
         let (recording, now) = (self.recording, self.cluster.leader.now());
-        self.names.insert(task, definition.name.clone());
+        self.names.insert(task, definition.name.unscoped().to_owned());
         if recording.state.monitors.contains(&task) {
             return Ok(());
         }
         // Stored tasks may share a name, and a proposed task may have that of one which is deleted later.
-        if self.cluster.leader.replica().tasks_named(TENANT, &definition.name).any(|other| other.id != task) {
-            definition.name = task.to_string();
+        if self
+            .cluster
+            .leader
+            .replica()
+            .tasks_named(TENANT, definition.name.unscoped())
+            .any(|other| other.id != task)
+        {
+            definition.name = task.to_string().into();
         }
         // Hosts never start work on their own here, and timers arrive as manual starts.
         definition.offline = None;

@@ -162,8 +162,8 @@ impl Review {
 
         for part in parts(definition) {
             let name = match &part.step {
-                Some(step) => format!("step `{step}` of `{}`", definition.name),
-                None => format!("`{}`", definition.name),
+                Some(step) => format!("step `{step}` of `{}`", definition.name.unscoped()),
+                None => format!("`{}`", definition.name.unscoped()),
             };
             let today = current.iter().find(|it| it.step == part.step);
             let known = today.map(|it| it.check(state)).unwrap_or_default();

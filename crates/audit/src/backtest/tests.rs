@@ -250,7 +250,7 @@ impl World {
         ));
         self.request(Request::PutGate { gate: db(), capacity: 1 });
         for definition in tasks {
-            let (task, rules) = (id_of(&definition.name), Box::new(Rules::of(definition)));
+            let (task, rules) = (id_of(definition.name.unscoped()), Box::new(Rules::of(definition)));
             let next = Timetable::compile(definition, task, START, Vec::new())
                 .expect("a schedule")
                 .next_after(START);
@@ -322,7 +322,7 @@ fn record(seed: u64, tasks: &[Definition]) -> Recording {
 }
 
 fn proposing(definition: Definition) -> Proposal {
-    [(Subject::Task(id_of(&definition.name)), Proposed::Task(Box::new(definition), None))].into()
+    [(Subject::Task(id_of(definition.name.unscoped())), Proposed::Task(Box::new(definition), None))].into()
 }
 
 #[test]

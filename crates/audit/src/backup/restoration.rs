@@ -201,6 +201,8 @@ pub async fn restore_with(
     let tasks = machine.read(|state| state.tasks().len());
     let mut restored = Restored { log_index, at, tasks, ..Restored::default() };
     settle(&machine, &read_models, options, &mut restored).await?;
+    // This comes last, because it may adopt a newer format than the one in which the work was settled.
+    machine.settle(|state, index| Ok::<_, TimetableError>(state.suspend_api_keys(index, stamp, format)))?;
     read_models.synced(machine.applied()).await?;
     read_models.stop().await?;
     let (index, snapshot) = machine.freeze();

@@ -7,13 +7,15 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::{Args, Subcommand};
-use escapement_client::client::Request;
+use escapement_client::client::{Client, Request};
 use escapement_client::connection::{ConnectionOptions, Output};
 use escapement_client::failure::Failure;
+use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, note, pairs, short_time};
-use escapement_client::table::{Narrow, Table};
+use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
 use escapement_client::{system, with_node};
+use escapement_domain::security::API_KEY_SUBJECT;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::duration::{LenientDuration, parse_with_months};
 use escapement_formats::text;
@@ -22,7 +24,9 @@ use escapement_security::{CustomRole, CustomRoles, Keys, MintError, Role, TrustS
 use escapement_service::access::input::TokenToRevoke;
 use serde_json::{Value, json};
 
+use super::user;
 use crate::arguments::completion::role_names;
+use crate::arguments::confirmation::confirm;
 use crate::arguments::listing::ListOptions;
 
 const MINT_EXAMPLES: &str = "Examples:
@@ -33,8 +37,23 @@ viewer reads its tenant's tasks and executions; editor also writes and runs its 
 
 const REVOKE_EXAMPLES: &str = "Examples:
   escapement token revoke ci                         an API key, by its name
+  escapement token revoke ci --transfer-to key:cd    the same, after giving its tasks to another key
   escapement token revoke --jwt leaked.token         a JSON Web Token of your own tenant
-  escapement token revoke --jti 0c9f2b7e-8c1d        the same, by the id that the identity provider gave it";
+  escapement token revoke --jti 0c9f2b7e-8c1d        the same, by the id that the identity provider gave it
+
+If the API key owns tasks, the command lists them, and needs --transfer-to or --stop-tasks. To replace only the key's secret, use `escapement token rotate`.";
+
+const ROTATE_EXAMPLES: &str = "Examples:
+  escapement token rotate ci
+  escapement token rotate ci --overlap 0s            after a leak
+
+The key keeps its name, roles, grants and tasks, so its runs go on. The new secret is shown once, also with --quiet. A suspended key works again, with the new secret only. You need the rights that the key has.";
+
+const CONFIRM_EXAMPLES: &str = "Examples:
+  escapement token confirm                           lists the restored keys, and asks
+  escapement token confirm ci deploy                 only these
+
+After a restore or an import, all API keys are suspended, because some may have been revoked since. Revoke those again, and confirm the others. No key works yet, so use a token of the tenant's admin, for example from `escapement token mint`. A key that is suspended with a disabled user is confirmed only by its name.";
 
 const CREATE_EXAMPLES: &str = "Examples:
   escapement token create --name ci --role editor --expires 90d
@@ -43,7 +62,7 @@ const CREATE_EXAMPLES: &str = "Examples:
   escapement token create --name patching --role operator --host-label role=web
   escapement token create --name deploy --role editor --operation apply_tasks,plan_task_by_name,get_task_by_name
 
-A program sends the key as a token: `Authorization: Bearer esc_…`, or ESCAPEMENT_TOKEN for this CLI. The key is shown once, also with --quiet. It acts as `key:NAME`, and stops working when it is revoked. With --queue or --label, it can only lease from those queues and access tasks that have all of those labels.";
+A program sends the key as a token: `Authorization: Bearer esc_…`, or ESCAPEMENT_TOKEN for this CLI. The key is shown once, also with --quiet. It acts as `key:NAME`, and stops working when it is revoked or you are disabled. With --queue or --label, it can only lease from those queues and access tasks that have all of those labels.";
 
 /// Commands on tokens.
 #[derive(Debug, Subcommand)]
@@ -88,9 +107,40 @@ pub enum TokenCommand {
     },
     /// List API keys and when each was last used
     List(ListOptions),
+    /// Give an API key a new secret and print it
+    #[command(after_long_help = ROTATE_EXAMPLES)]
+    Rotate {
+        /// The key's name
+        name: String,
+        /// How long the present secret stays valid [default: 1d]
+        #[arg(long, value_name = "DURATION")]
+        overlap: Option<String>,
+        /// How long the new secret is valid [default: as long as the present one was]
+        #[arg(long, value_name = "DURATION")]
+        expires: Option<String>,
+    },
+    /// Let API keys work again after a restore or an import
+    #[command(after_long_help = CONFIRM_EXAMPLES)]
+    Confirm {
+        /// The suspended keys [default: all that were restored or imported]
+        #[arg(value_name = "NAME")]
+        names: Vec<String>,
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Revoke an API key or a token
     #[command(after_long_help = REVOKE_EXAMPLES)]
-    Revoke(Revocation),
+    Revoke {
+        #[command(flatten)]
+        revocation: Revocation,
+        /// First give the key's tasks to this owner: another API key as `key:NAME`, or yourself
+        #[arg(long, value_name = "OWNER", conflicts_with_all = ["jti", "jwt", "stop_tasks"])]
+        transfer_to: Option<String>,
+        /// Let the key's tasks stop, and their waiting runs be cancelled
+        #[arg(long, conflicts_with_all = ["jti", "jwt"])]
+        stop_tasks: bool,
+    },
 }
 
 /// The roles to grant.
@@ -183,43 +233,116 @@ impl TokenCommand {
                 let response = with_node(connection, async |client| {
                     client.execute(&Request::post(["api", "api-keys"]).body(body)).await
                 })?;
-                note("this key is shown once: store it now");
-                if connection.quiet {
-                    return screen.line(&response.parse::<NewApiKey>()?.token);
-                }
-                screen.response(&response, |created: &NewApiKey, _| format!("{}\n", created.token))
+                show_secret(&response, connection, screen)
+            }
+            Self::Rotate { name, overlap, expires } => {
+                let body = json!({ "overlap": overlap, "expires_in": expires }).to_string();
+                let request = Request::post(["api", "api-keys", &name, "rotate"]).body(body);
+                let response = with_node(connection, async |client| client.execute(&request).await)?;
+                note(&match response.parse::<NewApiKey>()?.key.overlap_until {
+                    Some(end) => format!(
+                        "the previous secret is valid until {} ({})",
+                        short_time(&end, screen.zone),
+                        screen.zone.name()
+                    ),
+                    None => "the previous secret is no longer valid".into(),
+                });
+                show_secret(&response, connection, screen)
+            }
+            Self::Confirm { names, yes } => {
+                with_node(connection, async |client| confirm_keys(names, yes, &client, screen).await)
             }
             Self::List(options) => {
                 let listed =
                     with_node(connection, async |client| client.execute(&options.request("api-keys")).await)?;
                 screen.list(&listed, table)
             }
-            Self::Revoke(revocation) => {
-                let (request, description) = revocation.request()?;
+            Self::Revoke { revocation: Revocation { name: Some(name), .. }, transfer_to, stop_tasks } => {
+                with_node(connection, async |client| {
+                    revoke_key(&name, transfer_to, stop_tasks, &client).await
+                })
+            }
+            Self::Revoke { revocation: Revocation { jti, jwt, .. }, .. } => {
+                let body = match &jwt {
+                    Some(file) => revocation_body(file)?,
+                    None => TokenToRevoke { jti: jti.unwrap_or_default(), expires_at: None },
+                };
+                let request = Request::post(["api", "revoked-tokens"]).with_fresh_key()?.json(&body)?;
                 with_node(connection, async |client| client.execute(&request).await)?;
-                note(&format!("revoked {description}"));
+                note(&format!("revoked token {}", body.jti));
                 Ok(())
             }
         }
     }
 }
 
-impl Revocation {
-    /// The request, and a description of what it revokes.
-    fn request(self) -> Result<(Request, String), Failure> {
-        if let Some(name) = self.name {
-            return Ok((
-                Request::delete(["api", "api-keys", &name]).with_fresh_key()?,
-                format!("API key {name}"),
-            ));
-        }
-        let body = match &self.jwt {
-            Some(file) => revocation_body(file)?,
-            None => TokenToRevoke { jti: self.jti.unwrap_or_default(), expires_at: None },
-        };
-        let description = format!("token {}", body.jti);
-        Ok((Request::post(["api", "revoked-tokens"]).with_fresh_key()?.json(&body)?, description))
+fn show_secret(
+    response: &ApiResponse,
+    connection: &ConnectionOptions,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    note("this key is shown once: store it now");
+    if connection.quiet {
+        return screen.line(&response.parse::<NewApiKey>()?.token);
     }
+    screen.response(response, |created: &NewApiKey, _| format!("{}\n", created.token))
+}
+
+/// Without names, it confirms exactly the keys that it has listed.
+async fn confirm_keys(
+    mut names: Vec<String>,
+    is_sure: bool,
+    client: &Client,
+    screen: &mut Screen<'_>,
+) -> Result<(), Failure> {
+    if names.is_empty() {
+        let mut keys: Vec<ApiKey> = client.fetch_all(&Request::get(["api", "api-keys"])).await?;
+        for key in keys.iter().filter(|key| !key.suspended_with.is_empty()) {
+            let state = key.suspension().unwrap_or_default();
+            note(&format!("{} stays {}; rotate it, or confirm it by its name", key.name, visible(&state)));
+        }
+        keys.retain(ApiKey::is_only_unconfirmed);
+        if keys.is_empty() {
+            note("no restored API key waits for a confirmation");
+            return Ok(());
+        }
+
+        table(&keys, screen.zone).lines().for_each(note);
+        if !is_sure {
+            let question = "Let these keys work again, although some may have been revoked since?";
+            confirm(question, "letting these keys work again", "no key was confirmed")?;
+        }
+        names.extend(keys.into_iter().map(|key| key.name));
+    }
+
+    let request = Request::post(["api", "confirmed-api-keys"]).with_fresh_key()?;
+    client.execute(&request.body(json!({ "names": names }).to_string())).await?;
+    note(&format!("confirmed {}", names.join(", ")));
+    Ok(())
+}
+
+async fn revoke_key(
+    name: &str,
+    transfer_to: Option<String>,
+    stop_tasks: bool,
+    client: &Client,
+) -> Result<(), Failure> {
+    let owner = format!("{API_KEY_SUBJECT}{name}");
+    if let Some(to) = transfer_to
+        && !user::tasks_of(&owner, client).await?.is_empty()
+    {
+        let transferred = user::transfer(&owner, to, &[], client).await;
+        transferred.inspect_err(|_| note(&format!("the API key {name} was not revoked")))?;
+    }
+
+    // Older nodes reject the parameter.
+    let request = Request::delete(["api", "api-keys", name]).query("stop_tasks", stop_tasks.then_some(true));
+    client.execute(&request.with_fresh_key()?).await?;
+    note(&format!("revoked API key {name}"));
+    if stop_tasks {
+        user::note_stopped_tasks(&owner, client).await;
+    }
+    Ok(())
 }
 
 /// The `jti` and expiry of the token in a file.
@@ -244,7 +367,7 @@ fn table(keys: &[ApiKey], zone: Zone) -> String {
     let at = |what: &str| format!("{what} ({})", zone.name());
     let expires = at("EXPIRES");
     let used = at("LAST USED");
-    let mut table = Table::new(["NAME", "ROLES", "LIMITED TO", "BY", &expires, &used]).narrowing(&[
+    let mut table = Table::new(["NAME", "ROLES", "LIMITED TO", "BY", &expires, &used, "STATE"]).narrowing(&[
         Narrow::Hide("BY"),
         Narrow::Below("LIMITED"),
         Narrow::NoYear("LAST USED"),
@@ -255,9 +378,10 @@ fn table(keys: &[ApiKey], zone: Zone) -> String {
             key.name.clone(),
             key.roles.join(","),
             limits(key),
-            key.created_by.clone(),
+            key.rotated_by.clone().unwrap_or_else(|| key.created_by.clone()),
             short_time(&key.expires_at, zone),
             short_time(&key.last_used_at, zone),
+            key.suspension().unwrap_or_else(|| "-".into()),
         ]);
     }
     table.to_string()

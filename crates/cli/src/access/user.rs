@@ -7,12 +7,16 @@ use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
 use escapement_responses::access::{ApiKey, DisabledUser, OwnedTask};
-use escapement_service::access::input::{UserToDisable, WantedOwner};
+use escapement_service::access::input::WantedOwner;
+use serde_json::json;
 
 use crate::arguments::listing::ListOptions;
 
 const DISABLE_EXAMPLES: &str = "Examples:
   escapement user disable ada
+  escapement user disable ada --keep-key ci
+
+The API keys that the user has created or rotated are suspended, and so are the keys that those have created. The tasks of these keys go on.
 
 It lists the tasks that stop. To keep them running, give them another owner with `escapement user transfer`.
 
@@ -27,12 +31,15 @@ The new owner must have the rights to save each task. A person's roles are known
 /// Commands on users.
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
-    /// Disable a user: refuse their tokens and stop running their tasks
+    /// Disable a user: refuse their tokens and API keys, and stop running their tasks
     #[command(after_long_help = DISABLE_EXAMPLES)]
     Disable {
         /// The `sub` claim of the user's tokens
         #[arg(value_name = "SUBJECT")]
         subject: String,
+        /// One of the user's API keys that keeps working; can be repeated
+        #[arg(long = "keep-key", value_name = "NAME", value_delimiter = ',')]
+        kept_keys: Vec<String>,
     },
     /// Enable a disabled user
     Enable {
@@ -60,14 +67,17 @@ pub(crate) enum UserCommand {
 impl UserCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
-            Self::Disable { subject } => {
-                let body = UserToDisable { subject };
-                client
-                    .execute(&Request::post(["api", "disabled-users"]).with_fresh_key()?.json(&body)?)
-                    .await?;
-                note(&format!("disabled {}", body.subject));
-                note_stopped_tasks(&body.subject, client).await;
-                note_created_keys(&body.subject, client).await;
+            Self::Disable { subject, kept_keys } => {
+                let mut body = json!({ "subject": subject });
+                // Older nodes reject unknown fields.
+                if !kept_keys.is_empty() {
+                    body["keep_keys"] = json!(kept_keys);
+                }
+                let request = Request::post(["api", "disabled-users"]).with_fresh_key()?;
+                client.execute(&request.body(body.to_string())).await?;
+                note(&format!("disabled {subject}"));
+                note_stopped_tasks(&subject, client).await;
+                note_keys(&subject, &kept_keys, client).await;
                 Ok(())
             }
             Self::Transfer { subject, to, tasks } => transfer(&subject, to, &tasks, client).await,
@@ -85,7 +95,7 @@ impl UserCommand {
     }
 }
 
-async fn tasks_of(owner: &str, client: &Client) -> Result<Vec<OwnedTask>, Failure> {
+pub(super) async fn tasks_of(owner: &str, client: &Client) -> Result<Vec<OwnedTask>, Failure> {
     let mut tasks: Vec<OwnedTask> =
         client.fetch_all(&Request::get(["api", "owners", owner, "tasks"])).await?;
     tasks.sort_by(|one, other| one.name.cmp(&other.name));
@@ -93,7 +103,7 @@ async fn tasks_of(owner: &str, client: &Client) -> Result<Vec<OwnedTask>, Failur
 }
 
 /// The user is disabled already, so an older node or a caller who cannot read tasks is no failure.
-async fn note_stopped_tasks(owner: &str, client: &Client) {
+pub(super) async fn note_stopped_tasks(owner: &str, client: &Client) {
     match tasks_of(owner, client).await {
         Ok(tasks) if tasks.is_empty() => {}
         Ok(tasks) => {
@@ -107,23 +117,37 @@ async fn note_stopped_tasks(owner: &str, client: &Client) {
     }
 }
 
-/// An API key is a user of its own, but its creator may still have it.
-async fn note_created_keys(creator: &str, client: &Client) {
-    let listed: Result<Vec<ApiKey>, _> = client.fetch_all(&Request::get(["api", "api-keys"])).await;
-    match listed {
-        Ok(keys) => {
-            for key in keys.iter().filter(|key| key.created_by == creator) {
-                let name = visible(&key.name);
-                note(&format!(
-                    "warning: {creator} created the API key {name}, which still works; end it with `escapement token revoke {name}`"
-                ));
-            }
-        }
-        Err(failure) => note(&format!("cannot list the API keys that {creator} has created: {failure}")),
+async fn note_keys(subject: &str, kept: &[String], client: &Client) {
+    let keys: Vec<ApiKey> = match client.fetch_all(&Request::get(["api", "api-keys"])).await {
+        Ok(keys) => keys,
+        Err(failure) => return note(&format!("cannot list the API keys of {subject}: {failure}")),
+    };
+
+    let (suspended, mut others): (Vec<_>, Vec<_>) =
+        keys.into_iter().partition(|key| key.suspended_with.iter().any(|user| user == subject));
+    if !suspended.is_empty() {
+        note("these API keys no longer work, but their tasks go on:");
+        suspended.iter().for_each(|key| note(&format!("  {}", key.name)));
+        note(
+            "give one a new secret with `escapement token rotate NAME`, or keep it as it is with `escapement token confirm NAME`",
+        );
+    }
+
+    // A cluster that still writes an older format suspends no key.
+    others.retain(|key| key.created_by == subject && key.rotated_at.is_none() && !kept.contains(&key.name));
+    for ApiKey { name, .. } in others {
+        note(&format!(
+            "warning: {subject} created the API key {name}, which still works; end it with `escapement token revoke {name}`"
+        ));
     }
 }
 
-async fn transfer(from: &str, to: String, chosen: &[String], client: &Client) -> Result<(), Failure> {
+pub(super) async fn transfer(
+    from: &str,
+    to: String,
+    chosen: &[String],
+    client: &Client,
+) -> Result<(), Failure> {
     let mut tasks = tasks_of(from, client).await?;
     let is_named = |task: &OwnedTask, name: &String| task.name == *name || task.id == *name;
     if let Some(name) = chosen.iter().find(|name| !tasks.iter().any(|task| is_named(task, name))) {

@@ -402,10 +402,15 @@ impl DataSource {
         }
         if let Some(checkpoint) = checkpoint {
             let matching = escapement_audit::verify_against_checkpoint(&archive, checkpoint)?;
-            note(&format!(
-                "{matching} of the checkpoint's {} hash chains match the log",
-                checkpoint.tenants.len()
-            ));
+            let all = checkpoint.tenants.len();
+            let outcome = format!("{matching} of the checkpoint's {all} hash chains match the log");
+            if matching == 0 || matching < all {
+                return Err(Failure::stopped(format!("the checkpoint was not verified: {outcome}")).advise(
+                    "the others are of tenants that were not read, or end at pruned events: choose a tenant of the \
+                     checkpoint with --tenant, or use a later checkpoint",
+                ));
+            }
+            note(&outcome);
         }
         match screen.output {
             Output::Json => screen.line(&verified_json(&verified).to_string()),

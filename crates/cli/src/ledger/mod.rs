@@ -44,7 +44,7 @@ Each due occurrence has one verdict:
   excused   somebody chose that it does not run, by a pause, a skip or a calendar
   resolved  it had failed or was missing, and an operator has closed it with `escapement resolve`
   pending   it is still to come, or under way
-The exit status is 1 if an occurrence is failed or missing, also for an export. A skip for an overlap counts only if the task has a deadline.";
+The exit status is 1 if an occurrence is failed or missing, also for an export. It is also 1 if the events do not cover the range, or if the file of --events was edited. A skip for an overlap counts only if the task has a deadline.";
 
 /// Show whether everything that was due was done
 #[derive(Debug, Args)]
@@ -147,7 +147,10 @@ impl LedgerCommand {
         let tenant = self.tenant.as_deref();
         let is_stopped = self.source.directory()?.is_some();
         let problems = if let Some(file) = &self.events {
-            self.show_recomputed(&records::read(file, tenant)?, screen)?
+            let export = records::read(file, tenant)?;
+            let problems = self.show_recomputed(&export.ledger, screen)?;
+            export.verified?;
+            problems
         } else if is_stopped || self.recompute {
             self.show_recomputed(&Recomputed::of_source(&self.source, tenant, connection)?, screen)?
         } else if tenant.is_some() {
@@ -195,7 +198,6 @@ impl LedgerCommand {
         let query = self.query(ledger.as_of, utc_days())?;
         let view = ledger.view(&query)?;
         let gap = ledger.gap(&query);
-        gap.iter().for_each(|gap| escapement_client::screen::note(&format!("warning: {gap}")));
 
         let reason = |entry: &Entry| ledger.reason(entry);
         let selection = Selection { days: query.days.clone(), view: &view, reason: &reason };
@@ -203,7 +205,7 @@ impl LedgerCommand {
             screen.text(&selection.csv())?;
         } else if self.html {
             let mut scope = scope(&ledger.tenant, query.task.as_deref(), query.label.as_deref());
-            scope.extend(gap.map(|gap| format!("; {gap}")));
+            scope.extend(gap.as_ref().map(|gap| format!("; {gap}")));
             let head = ledger.head;
             let source = format!(
                 "It was computed from the events up to number {}, whose hash is {}.",
@@ -212,6 +214,11 @@ impl LedgerCommand {
             screen.text(&selection.html(&scope, &Evidence::Unsigned(source)))?;
         } else {
             show(&selection.page(&listed_verdicts(screen.output), None, usize::MAX).0, &query, screen)?;
+        }
+
+        if let Some(gap) = gap {
+            return Err(Failure::stopped(format!("the ledger is incomplete: {gap}"))
+                .advise("choose a later --from, or ask a running node without --recompute"));
         }
         Ok(view.totals().problems())
     }

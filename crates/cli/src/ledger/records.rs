@@ -17,7 +17,7 @@ use escapement_client::table::visible;
 use escapement_domain::codec;
 use escapement_domain::record::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::offline::{Recomputed, choose_tenant};
 
@@ -80,23 +80,39 @@ impl ReadLine {
     }
 }
 
+/// An export whose records form a hash chain.
+pub(super) struct Export {
+    pub(super) ledger: Recomputed,
+    /// Fails if a line says something else than its record. The ledger is right even then.
+    pub(super) verified: Result<(), Failure>,
+}
+
+/// The fields that this release writes for a record, as [`ReadLine::readable`] would have them.
+fn readable_fields(record: &Record, tenant: &str) -> serde_json::Result<Value> {
+    // Through text, so that both sides round their numbers alike.
+    let mut fields: Map<String, Value> =
+        serde_json::from_str(&serde_json::to_string(&AuditEvent::of(record, tenant))?)?;
+    fields.retain(|name, _| !["tenant", "hash", "previous_hash"].contains(&name.as_str()));
+    Ok(fields.into())
+}
+
 /// Folds an export, which must begin with its tenant's first event.
-pub(super) fn read(path: &Path, tenant: Option<&str>) -> Result<Recomputed, Failure> {
+pub(super) fn read(path: &Path, tenant: Option<&str>) -> Result<Export, Failure> {
     let unreadable = |error: std::io::Error| Failure::file("read", path, &error);
     let mut ledger = Recomputed::default();
-    let mut with_other_data = Vec::new();
+    let mut differing = Vec::new();
     for (number, line) in (1_u64..).zip(BufReader::new(File::open(path).map_err(unreadable)?).lines()) {
         let invalid = |what: &str| Failure::stopped(format!("line {number} of {} {what}", path.display()));
         let line: ReadLine = serde_json::from_str(&line.map_err(unreadable)?)
             .map_err(|_| invalid("is not an event with its record").advise(ADVICE))?;
         let record = line.record().ok_or_else(|| invalid("was changed, or is from a newer release"))?;
-        let expected =
-            serde_json::to_value(AuditEvent::of(&record, &line.tenant)).map_err(Failure::stopped)?;
+        let expected = readable_fields(&record, &line.tenant).map_err(Failure::stopped)?;
         if let Some(field) = HEADER_FIELDS.iter().find(|field| line.readable[field] != expected[field]) {
             return Err(invalid(&format!("was changed: its `{field}` differs from its record")));
         }
-        with_other_data.extend((line.readable["data"] != expected["data"]).then_some(number));
-        if tenant.is_some_and(|tenant| tenant != line.tenant) {
+        differing.extend((line.readable != expected).then_some(number));
+        if tenant.is_some_and(|tenant| tenant != line.tenant) || (number > 1 && ledger.tenant != line.tenant)
+        {
             return Err(invalid(&format!("belongs to the tenant {}", visible(&line.tenant))));
         }
         if number == 1 && record.header.sequence > 1 {
@@ -111,11 +127,13 @@ pub(super) fn read(path: &Path, tenant: Option<&str>) -> Result<Recomputed, Fail
     if ledger.head.sequence == 0 {
         return Err(Failure::stopped(format!("{} has no events", path.display())).advise(ADVICE));
     }
-    if let [first, others @ ..] = &with_other_data[..] {
-        let more = if others.is_empty() { String::new() } else { format!(", and of {} more,", others.len()) };
-        note(&format!(
-            "warning: the `data` of line {first}{more} differs from the record. The file was edited, or another release wrote it"
-        ));
-    }
-    Ok(ledger)
+
+    let verified = differing.first().map_or(Ok(()), |first| {
+        let more = if differing.len() == 1 { String::new() } else { format!(", as do {} more", differing.len() - 1) };
+        let problem = format!("{} was not verified: line {first} differs from its record{more}", path.display());
+        Err(Failure::stopped(problem).advise(
+            "the file was edited, or another release wrote it: check it with that release, or export the events again",
+        ))
+    });
+    Ok(Export { ledger, verified })
 }

@@ -53,11 +53,15 @@ impl MemoryOptions {
 }
 
 /// The node validates a size with a unit.
+pub(super) fn size_value(text: &str) -> Value {
+    text.parse::<u64>().map_or_else(|_| text.into(), Value::from)
+}
+
 fn size(option: Option<&str>, current: Option<u64>) -> Value {
     match option {
         None => current.into(),
         Some("auto") => Value::Null,
-        Some(text) => text.parse::<u64>().map_or_else(|_| text.into(), Value::from),
+        Some(text) => size_value(text),
     }
 }
 

@@ -9,13 +9,14 @@ use escapement_client::screen::{Screen, note, or_dash};
 use escapement_client::table::Table;
 use escapement_client::zone::Zone;
 use escapement_responses::limits::quota::Quota;
-use escapement_service::limits::quota_input::QuotaBounds;
+use serde_json::json;
 
+use super::memory::size_value;
 use crate::arguments::listing::ListOptions;
 
 const PUT_EXAMPLES: &str = "Examples:
   escapement quota put acme --tasks 1000 --fires-per-minute 600 --open-executions 5000
-  escapement quota put acme --stored-bytes 10000000000
+  escapement quota put acme --stored-bytes 10GiB
 
 Omitted limits are unlimited. Executions over --fires-per-minute start in the next minute. Occurrences over --open-executions are skipped with that reason. Requests that would exceed the quota with more tasks or executions are rejected.";
 
@@ -57,9 +58,9 @@ pub(crate) struct Bounds {
     /// Maximum number of unfinished executions
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     open_executions: Option<u32>,
-    /// Maximum size of the tenant's events and uploaded files on each node, in bytes
-    #[arg(long, value_name = "BYTES")]
-    stored_bytes: Option<u64>,
+    /// Maximum size of the tenant's events and uploaded files on each node, such as 500MiB or 10GB
+    #[arg(long, value_name = "SIZE")]
+    stored_bytes: Option<String>,
 }
 
 impl QuotaCommand {
@@ -67,7 +68,12 @@ impl QuotaCommand {
         match self {
             Self::Put { tenant, bounds } => {
                 let Bounds { tasks, fires_per_minute, open_executions, stored_bytes } = bounds;
-                let body = QuotaBounds { tasks, fires_per_minute, open_executions, stored_bytes };
+                let body = json!({
+                    "tasks": tasks,
+                    "fires_per_minute": fires_per_minute,
+                    "open_executions": open_executions,
+                    "stored_bytes": stored_bytes.as_deref().map(size_value),
+                });
                 let request = Request::put(["api", "quotas", &tenant]).with_fresh_key()?.json(&body)?;
                 screen.response(&client.execute(&request).await?, |quota: &Quota, zone| {
                     table(std::slice::from_ref(quota), zone)
@@ -109,7 +115,6 @@ fn usage(used: impl Display, limit: Option<impl Display>) -> String {
 mod tests {
     use chrono_tz::Tz;
     use escapement_client::fixtures::read;
-    use serde_json::json;
 
     use super::*;
 

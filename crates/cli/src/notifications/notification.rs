@@ -191,10 +191,7 @@ impl NotificationName {
     }
 
     async fn test(&self, client: &Client) -> Result<(), Failure> {
-        let response = client.begin(&Request::post(self.subpath("test")).timeout(TEST_TIMEOUT)).await?;
-        if let Some(warning) = response.headers().get("escapement-warning") {
-            note(&format!("warning: {}", String::from_utf8_lossy(warning.as_bytes())));
-        }
+        client.execute(&Request::post(self.subpath("test")).timeout(TEST_TIMEOUT)).await?;
         note("the test message was accepted");
         let Some(tested) = self.try_fetch(client).await.filter(|one| one.destinations.len() > 1) else {
             return Ok(());

@@ -112,6 +112,10 @@ pub(crate) fn show(notification: &Notification, zone: Zone) -> String {
         let line = format!("after {}: {}", escalation.after, describe(&escalation.channel));
         sheet.line(&format!("step {step}"), line);
     }
+    let escalations = notification.escalate.iter().map(|step| &step.channel);
+    if escalations.chain([&notification.channel]).any(|channel| describe(channel).contains("***")) {
+        sheet.line("credentials", "masked as ***");
+    }
     sheet.line("events", notification.events.join(", "));
     sheet.line("tasks", notification.tasks.names.join(", "));
     sheet.line("after failures", notification.after_failures.to_string());

@@ -52,6 +52,9 @@ pub(crate) fn check(file: &Path, screen: &mut Screen<'_>) -> Result<(), Failure>
         }
         Output::Table => screen.line(&format!("{} passed, {} failed", tally.passed, tally.failed))?,
     }
+    if tally == Tally::default() {
+        return Err(Failure::stopped(format!("nothing was checked: {} is empty", file.display())));
+    }
     if tally.failed == 0 { Ok(()) } else { Err(Failure::Reported) }
 }
 
@@ -177,6 +180,14 @@ mod tests {
         let (tally, printed) =
             run(include_str!("../../../../actors/domain/tests/vectors/cron.jsonl"), Output::Table);
         assert_eq!((tally, printed.as_str()), (Tally { passed: 600, failed: 0 }, ""));
+    }
+
+    #[test]
+    fn an_empty_file_does_not_pass() {
+        let mut out = Vec::new();
+        let mut screen =
+            Screen { out: &mut out, output: Output::Table, zone: Zone(Tz::UTC), style: Default::default() };
+        assert!(matches!(check(Path::new("/dev/null"), &mut screen), Err(Failure::Stopped { .. })));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use super::task::ResolvedTask;
 use crate::tasks::files::VariableOptions;
-use crate::tasks::files::export::editable;
+use crate::tasks::files::export::{editable, require_exact};
 use crate::tasks::files::export_portability::{predecessors, rename_predecessors};
 use crate::tasks::files::loading::{Loader, load_tasks};
 use crate::tasks::files::manifest::to_yaml;
@@ -27,6 +27,7 @@ use crate::tasks::files::refusals::located_failure;
 /// Opens a task in the editor and saves the result. Returns `None` if nothing changed.
 pub(crate) async fn edit(client: &Client, task: ResolvedTask) -> Result<Option<ApiResponse>, Failure> {
     let present: WithJson<Task> = client.fetch(&Request::get(task.path(&[]))).await?;
+    require_exact(std::slice::from_ref(&present.json))?;
     let names = names_of_others(client, &present.json).await;
     let before = to_yaml(&editable(client, &present.json, &names).await)?;
     let file = std::env::temp_dir().join(format!("escapement-{}.yaml", system::fresh_id()));

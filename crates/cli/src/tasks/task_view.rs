@@ -279,6 +279,9 @@ pub(crate) fn sheet(
     }
     add_environment(&mut sheet, &document["env"]);
     add_action(&mut sheet, &definition.action, names);
+    if task.masked {
+        sheet.line("credentials", "masked as ***, because you may not change this task");
+    }
     let minimal = minimal_fields(
         &json!({ "hosts": definition.hosts, "workspace": document["workspace"] }),
         &json!({ "hosts": null, "workspace": null }),

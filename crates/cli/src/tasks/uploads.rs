@@ -10,8 +10,8 @@ use escapement_client::failure::Failure;
 use escapement_domain::json::Json;
 use escapement_domain::task::parameter_kinds::FILE_BYTES_MAX;
 
-/// Longer than a node waits for a body, so that its own error arrives.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
+/// Enough for the largest file at 1 Mbit/s.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Replaces the path of each file among some values with its upload. `is_file` takes the name of a parameter.
 pub(crate) async fn upload_files(

@@ -12,7 +12,7 @@ use escapement_responses::List;
 use escapement_responses::tasks::version::TaskVersion;
 use serde_json::json;
 
-use super::files::action_difference::definition_difference;
+use super::files::action_difference::{definition_difference, mask_note};
 use super::task::{ResolvedTask, TaskName, changed, print_warnings};
 
 const DIFF_EXAMPLES: &str = "\
@@ -143,5 +143,5 @@ fn print_difference(from: &TaskVersion, to: &TaskVersion, screen: &mut Screen<'_
     }
     let summary = if names.is_empty() { "no difference".into() } else { names.join(", ") };
     screen.line(&format!("version {} -> {}: {summary}", from.version, to.version))?;
-    lines.iter().try_for_each(|line| screen.line(&visible(line)))
+    lines.iter().chain(&mask_note(&lines)).try_for_each(|line| screen.line(&visible(line)))
 }

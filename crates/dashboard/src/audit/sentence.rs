@@ -27,6 +27,12 @@ AlertDeleted: deleted the alert rule `{alert}`
 AlertPut: saved the alert rule `{alert}`
 ApiKeyCreated: created the API key `{api_key}`[ with the roles {roles}]
 ApiKeyRevoked: revoked the API key `{api_key}`
+ApiKeyRotated: gave the API key `{api_key}` a new secret
+ApiKeysConfirmed: confirmed the API keys {api_keys}
+ApiKeysResumed: resumed the API keys {api_keys} of {subject}
+ApiKeysSuspended: suspended the API keys {api_keys} of {subject}[, and kept {kept}]
+ApiKeysSuspended: kept the API keys {kept} of {subject}
+ApiKeysSuspended: suspended the restored API keys {api_keys}
 ApprovalGranted: approved the step `{step}` of {run}[ with the comment “{comment}”]
 ApprovalRejected: rejected the step `{step}` of {run}[ with the comment “{comment}”]
 ArtifactRead: downloaded an artifact of {run}
@@ -82,6 +88,7 @@ SecretDeleted: deleted the secret `{secret}`
 SecretPut: saved the secret `{secret}`
 SecretScopeChanged: changed the scope of the secret `{secret}`
 SignedIn: signed in[ from {address}]
+SignedOut: signed out
 StepSkipped: skipped the step `{step}` of {run}[ with the reason “{reason}”]
 TaskCancelRequested cause=requested: asked to cancel {run}
 TaskCancelled cause=requested: cancelled {run}

@@ -98,7 +98,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
             TaskState::Paused => "paused",
             TaskState::Finished => "finished",
         });
-        (task.id.to_string(), task.definition.name.clone(), next)
+        (task.id.to_string(), task.name.clone(), next)
     });
     let newest = ExecutionQuery::newest(EXECUTIONS_READ_MAX);
     let mut history = service.agent_service().history(&visitor.caller, &view.name, &newest, &[]).await?;

@@ -8,7 +8,7 @@ use crate::{run_form, runs};
 
 pub(super) static PAGES: &[Entry] = &[
     page!(GET "/tasks/{id}/run", run_form::show, session_on_tasks(OperateTasks)),
-    page!(POST "/tasks/{id}/run", run_form::start, session_on_tasks(OperateTasks), run_form::FORM_BYTES_MAX),
+    page!(POST "/tasks/{id}/run", run_form::start, session_on_tasks(OperateTasks)).streamed(),
     page!(GET "/runs/csv", runs::csv, session_on_tasks(Read)),
     page!(GET "/executions/{id}", runs::show, session_on_tasks(Read)),
     page!(GET "/runs/{id}", runs::show, session_on_tasks(Read)),

@@ -22,7 +22,7 @@ pub(super) static PAGES: &[Entry] = &[
     page!(GET "/sign-in/provider", provider_sign_in::begin, Access::PublicPage),
     #[cfg(feature = "oidc")]
     page!(GET "/sign-in/callback", provider_sign_in::finish, Access::PublicPage),
-    page!(POST "/sign-out", session::sign_out, Access::PublicPage),
+    page!(POST "/sign-out", session::sign_out, Access::OptionalSession),
     page!(GET "/live", live::live, session_on_tasks(Read)),
     page!(POST "/zone", zone::keep, Access::Session(Requirement::Nothing)),
     page!(GET "/tasks/{id}/history", task_history::show, session_on_tasks(Read)),

@@ -5,13 +5,11 @@ use escapement_api::router::Entry;
 /// The entry of a page.
 macro_rules! page {
     ($method:ident $pattern:literal, $handler:path, $access:expr) => {
-        page!($method $pattern, $handler, $access, escapement_api::router::BODY_BYTES_MAX)
-    };
-    ($method:ident $pattern:literal, $handler:path, $access:expr, $body_bytes_max:expr) => {
         escapement_api::router::Entry {
             address: escapement_api::router::Address::Page(actix_web::http::Method::$method, $pattern),
             access: $access,
-            body_bytes_max: $body_bytes_max,
+            body_bytes_max: escapement_api::router::BODY_BYTES_MAX,
+            is_streamed: false,
             handler: |route| escapement_api::router::attach(route, $handler),
         }
     };

@@ -61,7 +61,7 @@ impl ExecutionHistory {
         };
         add_start(row, &records, &mut add);
         add_user_actions(row, &records, &mut add);
-        add_attempts(row, &mut add);
+        add_attempts(visitor, row, &mut add);
         history.entries.sort_by_key(|entry| entry.instant);
         if is_full {
             let bytes = |entry: &HistoryEntry| html_bytes(&entry.detail);
@@ -188,7 +188,7 @@ fn add_user_actions(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut
     }
 }
 
-fn add_attempts(row: &ExecutionRow, add: &mut impl FnMut(Timestamp, String, String)) {
+fn add_attempts(visitor: &Visitor, row: &ExecutionRow, add: &mut impl FnMut(Timestamp, String, String)) {
     for attempt in &row.attempts {
         let started = match &attempt.worker {
             AttemptWorker::Cluster(_) => " started".into(),
@@ -197,7 +197,11 @@ fn add_attempts(row: &ExecutionRow, add: &mut impl FnMut(Timestamp, String, Stri
         };
         add(attempt.started_at, format!("Attempt {}", attempt.number), started);
         if let (Some(at), Some(outcome)) = (attempt.finished_at, attempt.outcome_name()) {
-            let error = attempt.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+            let error = attempt
+                .error
+                .as_ref()
+                .map(|error| format!(": {}", visitor.names().error(error)))
+                .unwrap_or_default();
             add(at, format!("Attempt {} {}", attempt.number, outcome.replace('_', " ")), error);
         }
     }

@@ -4,11 +4,13 @@ use escapement_api::middleware::limited_keys::check_names;
 use escapement_api::problem::Problem;
 use escapement_responses::access::ApiKey;
 use escapement_security::{CustomRoles, Permission, Role};
+use escapement_service::OwnedTasks;
 use escapement_service::access::input::api_key;
 use serde_json::{Value, json};
 
 use super::form::Control::{Checkboxes, Labels, Lines, Text};
 use super::form::{Field, Section};
+use super::key_operations::CONFIRM_PATH;
 use super::listing::{self, Cell, Row};
 use super::{Change, Kind, Outcome, Setting, invalid, parse};
 use crate::frame::{Page, Visitor};
@@ -21,8 +23,8 @@ impl Setting for ApiKeys {
         slug: "api-keys",
         screen: "API keys",
         list: "/settings/api-keys",
-        about: "Programs and workers authenticate with an API key. A key cannot be changed: \
-                 create another one, and revoke the old one.",
+        about: "Programs and workers authenticate with an API key. To replace its secret, rotate it. Its roles and \
+                 limits cannot be changed.",
         is_credential: true,
     };
 
@@ -77,7 +79,12 @@ impl Setting for ApiKeys {
     }
 
     async fn delete(visitor: &Visitor, name: &str) -> Result<(), Problem> {
-        Ok(visitor.call.service.access_service().revoke_api_key(&visitor.caller, name).await?)
+        Ok(visitor
+            .call
+            .service
+            .access_service()
+            .revoke_api_key(&visitor.caller, name, OwnedTasks::Refuse)
+            .await?)
     }
 }
 
@@ -98,10 +105,19 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
         let limits = limits.iter().filter(|(_, names)| !names.is_empty());
         let limits: Vec<String> =
             limits.map(|(kind, names)| format!("{kind}: {}", names.join(", "))).collect();
+        let state = match ApiKey::from(view.clone()).suspension() {
+            Some(suspension) => Cell::text("State", suspension).linked_to(CONFIRM_PATH),
+            None if view.expires_at.is_some_and(|end| end <= visitor.call.service.now()) => {
+                Cell::text("State", "expired")
+            }
+            None => Cell::text("State", "active"),
+        };
+        let issuer = view.rotation.as_ref().map_or(&view.created_by, |(_, by)| by);
         let cells = vec![
+            state,
             Cell::text("Roles", view.roles.join(", ")).or("none"),
             Cell::text("Limited to", limits.join("; ")).or("not limited"),
-            Cell::text("Created by", &*view.created_by),
+            Cell::text("Issued by", &**issuer),
             Cell::time("Last used", view.last_used_at.map(relative)),
             Cell::time("Expiry", view.expires_at.map(relative)),
         ];

@@ -14,6 +14,7 @@ pub(super) struct Cell {
     heading: &'static str,
     text: String,
     time: Option<DisplayTime>,
+    link: Option<&'static str>,
 }
 
 impl Cell {
@@ -22,11 +23,15 @@ impl Cell {
         if let Some((end, _)) = text.char_indices().nth(CELL_CHARACTERS_MAX) {
             text.replace_range(end.., "…");
         }
-        Self { heading, text, time: None }
+        Self { heading, text, time: None, link: None }
     }
 
     pub(super) fn time(heading: &'static str, time: Option<DisplayTime>) -> Self {
-        Self { heading, text: String::new(), time }.or("never")
+        Self { heading, text: String::new(), time, link: None }.or("never")
+    }
+
+    pub(super) fn linked_to(self, path: &'static str) -> Self {
+        Self { link: Some(path), ..self }
     }
 
     /// Sets the text of a cell that would be empty.

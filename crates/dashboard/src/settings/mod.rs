@@ -10,6 +10,7 @@ mod form;
 pub(crate) mod gates;
 pub(crate) mod grants;
 pub(crate) mod hooks;
+pub(crate) mod key_operations;
 pub(crate) mod listing;
 pub(crate) mod notifications;
 pub(crate) mod secrets;
@@ -57,6 +58,10 @@ impl Kind {
         format!("/settings/{}/{}", self.slug, utf8_percent_encode(name, ESCAPED_IN_PATH))
     }
 
+    fn can_be_rotated(&self) -> bool {
+        self.slug == api_keys::ApiKeys::KIND.slug
+    }
+
     fn removal(&self) -> &'static str {
         if self.is_credential { "Revoke" } else { "Delete" }
     }
@@ -64,7 +69,7 @@ impl Kind {
     /// Confirms the change that led to the list.
     pub(crate) fn notice(&self, visitor: &Visitor) -> Option<String> {
         let mut parameters = visitor.call.parameters().ok()?;
-        let mut changes = ["saved", "deleted", "revoked"].into_iter();
+        let mut changes = ["saved", "deleted", "revoked", "confirmed"].into_iter();
         let change = changes.find(|change| parameters.text(change).is_some_and(|slug| slug == self.slug))?;
         Some(format!("The {} was {change}.", self.noun))
     }
@@ -124,6 +129,15 @@ struct FormPage {
     kind: Kind,
     form: Form,
     edited: Option<Edited>,
+    operation: Option<Operation>,
+}
+
+/// What a form does instead of saving a setting.
+struct Operation {
+    path: String,
+    button: &'static str,
+    /// The names of the affected items.
+    items: Vec<String>,
 }
 
 /// The stored setting behind a form.
@@ -137,7 +151,7 @@ struct Edited {
 impl FormPage {
     fn empty<S: Setting>(visitor: &Visitor) -> Self {
         let frame = Frame::new(S::KIND.screen, format!("New {}", S::KIND.noun), visitor);
-        Self { frame, kind: S::KIND, form: Form::new(S::sections(visitor)), edited: None }
+        Self { frame, kind: S::KIND, form: Form::new(S::sections(visitor)), edited: None, operation: None }
     }
 
     fn filled<S: Setting>(visitor: &Visitor, name: &str, stored: &Value) -> Self {
@@ -149,13 +163,14 @@ impl FormPage {
             revision: form.revision(&stored["version"]),
             url: stored["url"].as_str().map(str::to_owned),
         };
-        Self { frame, kind: S::KIND, form, edited: Some(edited) }
+        Self { frame, kind: S::KIND, form, edited: Some(edited), operation: None }
     }
 
     fn action(&self) -> String {
-        match &self.edited {
-            Some(edited) => format!("{}/edit", edited.path),
-            None => format!("/settings/{}/new", self.kind.slug),
+        match (&self.operation, &self.edited) {
+            (Some(operation), _) => operation.path.clone(),
+            (None, Some(edited)) => format!("{}/edit", edited.path),
+            (None, None) => format!("/settings/{}/new", self.kind.slug),
         }
     }
 
@@ -279,7 +294,7 @@ async fn dependent_tasks<S: Setting>(visitor: &Visitor, name: &str) -> Option<(S
         "{scope} {} to it by name.",
         super::formatting::counted(users.len(), "task refers", "tasks refer")
     );
-    Some((usage, users.iter().take(TASKS_NAMED_MAX).map(|task| task.definition.name.clone()).collect()))
+    Some((usage, users.iter().take(TASKS_NAMED_MAX).map(|task| task.name.clone()).collect()))
 }
 
 pub(crate) async fn delete<S: Setting>(visitor: Visitor) -> Page {

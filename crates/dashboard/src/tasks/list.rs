@@ -113,7 +113,7 @@ fn cells(task: &TaskView, schedule: String) -> Vec<String> {
     let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
     vec![
         task.id.to_string(),
-        task.definition.name.clone(),
+        task.name.clone(),
         task.state.word().to_owned(),
         schedule,
         labels.collect::<Vec<_>>().join(" "),
@@ -327,6 +327,6 @@ async fn row(visitor: &Visitor, task: TaskView, unserved: Option<String>) -> Res
         may_operate: visitor.may_operate(&task),
         may_delete: visitor.caller.may_change_task(&task).is_ok(),
         id: task.id.to_string(),
-        name: task.definition.name,
+        name: task.name,
     })
 }

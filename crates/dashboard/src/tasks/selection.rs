@@ -128,7 +128,7 @@ pub(crate) async fn delete(visitor: Visitor, form: Fields) -> Page {
 
 async fn name_of(visitor: &Visitor, id: TaskId) -> String {
     let task = visitor.call.service.task_service().task(&visitor.caller, id).await;
-    task.map_or_else(|_| id.to_string(), |task| task.definition.name)
+    task.map_or_else(|_| id.to_string(), |task| task.name)
 }
 
 async fn apply_to_all(visitor: &Visitor, selection: Selection, action: Action) -> Page {

@@ -131,7 +131,7 @@ fn page(
     });
     let groups = [("Timer", timer), ("Parameters", parameters.collect())];
     let action = if replaces.is_some() { "Change a timer of" } else { "Set a timer for" };
-    let frame = Frame::new("Timers", format!("{action} {}", task.definition.name), visitor);
+    let frame = Frame::new("Timers", format!("{action} {}", task.name), visitor);
     Ok(visitor.render_with_status(status, &TimerFormPage { frame, task, replaces, groups, errors }))
 }
 

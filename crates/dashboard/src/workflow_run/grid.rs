@@ -66,7 +66,9 @@ impl Grid {
 
         let mut rows = Vec::new();
         let mut position = 0;
-        for group in grid.hosts.chunk_by(|one, other| pager.is_none() && are_alike(one, other)).take(size) {
+        for group in
+            grid.hosts.chunk_by(|one, other| pager.is_none() && are_alike(run, one, other)).take(size)
+        {
             let host = &group[0];
             rows.push(GridRow {
                 host: host.name.to_string(),
@@ -85,10 +87,11 @@ impl Grid {
     }
 }
 
-fn are_alike(one: &HostRow<'_>, other: &HostRow<'_>) -> bool {
+fn are_alike(run: &Run<'_>, one: &HostRow<'_>, other: &HostRow<'_>) -> bool {
     let status = |cell: &Option<&ExecutionRow>| cell.map(|row| (row.status, row.is_unreachable()));
+    let error = |row: &ExecutionRow| error_of(run.visitor.names(), row);
     one.cells.iter().map(status).eq(other.cells.iter().map(status))
-        && one.cause.map(error_of) == other.cause.map(error_of)
+        && one.cause.map(error) == other.cause.map(error)
 }
 
 /// Such as `40 hosts, 1 failed, 30 not started`.

@@ -130,7 +130,11 @@ impl HostGroups {
                 true => pattern_of(lines.last().map_or("", String::as_str), row),
                 false => lines.join("\n").replace(row.host().unwrap_or_default(), ""),
             });
-            let key = (row.status.name(), error_of(row).replace(row.host().unwrap_or_default(), ""), output);
+            let key = (
+                row.status.name(),
+                error_of(run.visitor.names(), row).replace(row.host().unwrap_or_default(), ""),
+                output,
+            );
             let position = *positions.entry(key).or_insert(groups.len());
             groups.resize(groups.len().max(position + 1), Vec::new());
             groups[position].push(row);

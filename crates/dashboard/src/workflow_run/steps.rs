@@ -158,7 +158,8 @@ pub(super) fn explain(run: &Run<'_>, row: &ExecutionRow) -> String {
 
     let is_approval = row.attempts.is_empty();
     let decision = row.result_text().filter(|_| is_approval).and_then(|text| serde_json::from_str(text).ok());
-    let waits = || run.visitor.call.service.execution_service().standing(row.id)?.waiting_for;
+    let waits =
+        || run.visitor.call.service.execution_service().standing(&run.visitor.caller, row.id)?.waiting_for;
     let waited = row.fired_at.zip(row.started_at).map(|(fired, started)| started.since(fired));
     let text = match (decision, &row.progress) {
         (Some(RecordedDecision { approver, decision, decided_at, comment, .. }), _) => {
@@ -170,7 +171,7 @@ pub(super) fn explain(run: &Run<'_>, row: &ExecutionRow) -> String {
             format!("{} % {}", progress.percent, progress.message)
         }
         _ if !row.status.is_final() => waits().unwrap_or_default(),
-        _ if row.status != Status::Succeeded => error_of(row),
+        _ if row.status != Status::Succeeded => error_of(run.visitor.names(), row),
         _ if row.retries() > 0 => format!("Succeeded in attempt {}.", row.attempt),
         _ => waited
             .filter(|it| *it >= WAIT_MIN)

@@ -19,7 +19,7 @@ use crate::tasks::{is_step_file, step_file_errors};
 const SCRIPT_FILE_MIB_MAX: u64 = 1;
 const CALENDAR_FILE_MIB_MAX: u64 = 16;
 /// Fields that take only text, or collections of text. A number in a variable is text there.
-const TEXT_FIELDS: [&str; 26] = [
+const TEXT_FIELDS: [&str; 27] = [
     "with",
     "path",
     "name",
@@ -43,6 +43,7 @@ const TEXT_FIELDS: [&str; 26] = [
     "calendars",
     "notify",
     "artifacts",
+    "secrets_in_artifacts",
     "secret",
     "subject",
     "file",

@@ -318,7 +318,16 @@ impl Origin {
             .into_iter()
             .flat_map(|(bytes, alias)| alias.into_iter().chain([bytes.start]));
         let is_shown = places.into_iter().all(|byte| !self.file.is_silenced(byte, warning.lint));
-        is_shown.then(|| Warning { text: self.message(pointer, &warning.to_string()), ..warning })
+        if !is_shown {
+            return None;
+        }
+
+        let mut text = self.message(pointer, &warning.to_string());
+        // An excerpt masks by name, and a step may declare an input of any name.
+        if warning.lint == Lint::PlainCredential && pointer.contains("/with/") {
+            text.truncate(text.find('\n').unwrap_or(text.len()));
+        }
+        Some(Warning { text, ..warning })
     }
 
     /// A message about a field of `subject`, which is this value. The pointer may be empty.

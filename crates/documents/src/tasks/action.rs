@@ -63,6 +63,9 @@ pub(crate) enum Action {
         /// Whether the target delivers a `JUnit` XML report: as its response, or with its callback. Default: false.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         junit: bool,
+        /// The secrets that the files that the target uploads may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        secrets_in_artifacts: Vec<String>,
     },
     /// Runs a program on a node that allows it.
     Process {
@@ -87,6 +90,9 @@ pub(crate) enum Action {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(value_type = Option<Object>)]
         with: Option<()>,
+        /// The inputs of that step that are masked as credentials, besides those that a standard step declares.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        credentials: Vec<String>,
         /// Directories that come first in its `PATH`. A relative one is in the workspace.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         path: Vec<String>,
@@ -112,6 +118,9 @@ pub(crate) enum Action {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         #[schema(example = json!(["dist/*"]))]
         artifacts: Vec<String>,
+        /// The secrets that its artifacts may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        secrets_in_artifacts: Vec<String>,
         /// The path or glob pattern of the program's `JUnit` XML reports, relative to its working directory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         junit: Option<String>,
@@ -169,6 +178,9 @@ pub(crate) enum Action {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(value_type = Option<Object>)]
         with: Option<()>,
+        /// The inputs of that step that are masked as credentials, besides those that a standard step declares.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        credentials: Vec<String>,
         /// Directories that come first in its `PATH`. A relative one is in the workspace.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         path: Vec<String>,
@@ -187,6 +199,9 @@ pub(crate) enum Action {
         /// Glob patterns of the files to keep when the container ends, relative to the directory `ESCAPEMENT_OUTPUT_DIR`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         artifacts: Vec<String>,
+        /// The secrets that its artifacts may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        secrets_in_artifacts: Vec<String>,
         /// The path or glob pattern of the container's `JUnit` XML reports, relative to the same directory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         junit: Option<String>,
@@ -231,7 +246,8 @@ impl From<domain::Action> for Action {
         let inherited = action.extension().inherited.clone();
         action.env_mut().into_iter().for_each(|env| env.retain(|name, _| !inherited.contains(name)));
         let (script, interpreter) = take_script(&mut action);
-        let ActionExtension { uses, path, millicpus, .. } = action.extension().clone();
+        let ActionExtension { uses, credentials, path, millicpus, secrets_in_artifacts, .. } =
+            action.extension().clone();
 
         let json = |text: Option<String>| text.as_deref().and_then(raw);
         match action {
@@ -242,6 +258,7 @@ impl From<domain::Action> for Action {
                 url: http.url,
                 headers: http.headers,
                 junit: http.junit,
+                secrets_in_artifacts: http.secrets_in_artifacts,
                 completion: match http.completion {
                     domain::Completion::Response => Completion::Response,
                     domain::Completion::Callback { .. } => Completion::Callback,
@@ -260,6 +277,7 @@ impl From<domain::Action> for Action {
                 interpreter,
                 uses,
                 with: None,
+                credentials: Vec::from_iter(credentials),
                 path,
                 env: process.env,
                 stdin: process.stdin,
@@ -267,6 +285,7 @@ impl From<domain::Action> for Action {
                 user: process.user,
                 directory: process.directory,
                 artifacts: process.artifacts,
+                secrets_in_artifacts,
                 junit: process.junit,
                 kill_grace: process.kill_grace.map(|grace| grace.to_string()),
             },
@@ -289,12 +308,14 @@ impl From<domain::Action> for Action {
                 interpreter,
                 uses,
                 with: None,
+                credentials: Vec::from_iter(credentials),
                 path,
                 env: container.env,
                 mounts: container.mounts.into_iter().map(Into::into).collect(),
                 limits: Limits::of(container.limits, millicpus),
                 pull: container.pull.into(),
                 artifacts: container.artifacts,
+                secrets_in_artifacts,
                 junit: container.junit,
                 kill_grace: container.kill_grace.map(|grace| grace.to_string()),
                 kubernetes: container.kubernetes.map(Into::into),
@@ -405,9 +426,11 @@ pub(super) fn missing_work<T>(
         "user",
         "limits",
         "artifacts",
+        "secrets_in_artifacts",
         "junit",
         "path",
         "with",
+        "credentials",
     ] {
         owner.take(name);
     }

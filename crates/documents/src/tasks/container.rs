@@ -103,6 +103,8 @@ pub(super) fn read(
     let kubernetes = fields.read("kubernetes", errors, super::kubernetes::read);
     let mut extension = super::script::extension(script, path);
     extension.change(|extension| extension.millicpus = limits.as_ref().and_then(|it| it.cpus).map(|it| it.0));
+    let secrets = super::program::secrets_in_artifacts(fields, errors);
+    extension.change(|extension| extension.secrets_in_artifacts = secrets);
     let container = ContainerAction {
         image: image?,
         command: command.unwrap_or_default(),

@@ -180,7 +180,7 @@ impl TaskDefinition {
             timeout: super::monitors::shown_timeout(&definition),
             trigger: trigger_values::for_document(&definition),
             workspace: definition.workspace().cloned(),
-            name: definition.name,
+            name: definition.name.unscoped().to_owned(),
             description: definition.description,
             kind: definition.kind,
             parameters: definition.parameters,
@@ -222,7 +222,7 @@ impl TaskDefinition {
         extension.keep_artifacts = self.keep_artifacts;
         extension.host_order = self.hosts.as_deref_mut().and_then(hosts::take_order);
         Definition {
-            name: self.name,
+            name: self.name.into(),
             description: self.description,
             kind: self.kind,
             trigger: self.trigger,

@@ -60,6 +60,7 @@ pub(super) fn read(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Op
         body: None,
         completion,
         junit,
+        secrets_in_artifacts: super::program::secrets_in_artifacts(fields, errors),
     };
     call.body = body.and_then(|body| super::http_body::read(&body, &call, errors));
     Some(HttpAction { url: url?, ..call })

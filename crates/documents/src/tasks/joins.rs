@@ -81,7 +81,7 @@ pub(super) fn joins_by_order(definition: &Definition, find: Find<'_>) -> Option<
 
 /// Why no run of a task has a business date that counts.
 fn undated(definition: &Definition, find: Find<'_>) -> Option<String> {
-    let name = &definition.name;
+    let name = definition.name.unscoped();
     if joins_by_order(definition, find) == Some(true) {
         return Some(format!(
             "`{name}` joins its tasks by order, so its runs count for no date; give it `by: date`"
@@ -110,16 +110,16 @@ fn obstacle(tasks: &[TaskId], find: Find<'_>, now: Timestamp) -> Option<String> 
     if let Some((_, frequent)) = roots.iter().find(|(id, it)| is_due_twice_a_day(*id, it, now)) {
         return Some(format!(
             "`{}` is due more than once a day, so a date has no single outcome",
-            frequent.name
+            frequent.name.unscoped()
         ));
     }
     let zone = |definition: &Definition| definition.clock().name();
     let (_, other) = roots.iter().find(|(_, it)| zone(it) != zone(first))?;
     Some(format!(
         "`{}` has its dates in {}, and `{}` in {}; give them one `timezone`",
-        first.name,
+        first.name.unscoped(),
         zone(first),
-        other.name,
+        other.name.unscoped(),
         zone(other)
     ))
 }
@@ -140,7 +140,7 @@ fn obstacle_to_previous(own: &Definition, other: Option<TaskId>, find: Find<'_>)
     all.push(awaited);
     all.iter().find_map(|it| undated(it, find)).or_else(|| {
         let unscheduled = all.iter().find(|it| predecessors(it).is_empty() && !it.trigger.has_schedule())?;
-        Some(format!("`{}` has no schedule, so it has no previous date", unscheduled.name))
+        Some(format!("`{}` has no schedule, so it has no previous date", unscheduled.name.unscoped()))
     })
 }
 
@@ -160,7 +160,7 @@ pub(super) fn result_errors(definition: &Definition, find: Find<'_>) -> Vec<Vali
             nearest(name, &known).map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
         Some(format!(
             "the result of `{}` has one field for each step, and there is no step `{}`{advice}",
-            workflow.name,
+            workflow.name.unscoped(),
             shown(name)
         ))
     };
@@ -224,7 +224,7 @@ pub(super) fn obstacle_to_default(join: &Definition, find: Find<'_>, now: Timest
     };
     let mut roots = ancestors(tasks, find).into_iter().filter(|(_, it)| predecessors(it).is_empty());
     match roots.find(|(_, it)| !it.trigger.has_schedule()) {
-        Some((_, unscheduled)) => Some(format!("`{}` has no schedule", unscheduled.name)),
+        Some((_, unscheduled)) => Some(format!("`{}` has no schedule", unscheduled.name.unscoped())),
         None => obstacle(tasks, find, now),
     }
 }

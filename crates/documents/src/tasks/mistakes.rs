@@ -71,6 +71,7 @@ pub fn errors_among_others(
             });
         }
     }
+    errors.extend(super::call_values::call_errors(definition, find_task));
     errors
 }
 

@@ -9,6 +9,7 @@
 mod action;
 mod attempt_defaults;
 mod call;
+mod call_values;
 mod coincidence;
 mod compiler;
 mod conditions;
@@ -79,6 +80,7 @@ use escapement_domain::timestamp::Timestamp;
 use serde_json::Value;
 
 pub use self::action::REPORT_PERIODS;
+pub use self::call_values::placed_calls;
 pub use self::definition::TaskDefinition;
 pub use self::definition::description;
 pub use self::definition::labels;
@@ -128,10 +130,10 @@ pub use self::{
 };
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{Node, ValidationError};
-pub use program_limits::memory_size;
+pub use program_limits::{memory_size, storage_size};
 
 /// Response fields that are ignored when a client sends them back.
-pub(crate) const READ_ONLY: [&str; 20] = [
+pub(crate) const READ_ONLY: [&str; 21] = [
     "id",
     "tenant",
     "owner",
@@ -151,6 +153,7 @@ pub(crate) const READ_ONLY: [&str; 20] = [
     "pause_effect",
     "verdict",
     "cannot_run",
+    "masked",
     "warnings",
 ];
 

@@ -98,7 +98,7 @@ pub(super) fn artifact_errors(
         let detail = format!(
             "`{}` is not among the `artifacts` of `{}`, so every run would fail; add it there, or correct the path{advice}",
             shown(&path),
-            predecessor.name
+            predecessor.name.unscoped()
         );
         Some(ValidationError { pointer: format!("/parameters/{name}/from"), detail })
     };

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use escapement_domain::command::Programs;
-use escapement_domain::limits::{ARTIFACT_PATH_BYTES_MAX, ARTIFACT_PATTERNS_MAX};
+use escapement_domain::limits::{ARTIFACT_PATH_BYTES_MAX, ARTIFACT_PATTERNS_MAX, NAME_BYTES_MAX};
 use escapement_domain::replica::placement::{Condition, Workers};
 use escapement_domain::task::action::ProcessAction;
 use escapement_domain::task::script::{Script, may_be_program};
@@ -21,6 +21,8 @@ use super::{Purpose, ValidationContext};
 pub(super) const PATH_BYTES_MAX: usize = 4_096;
 /// Maximum number of directories in `path`.
 const PATH_ENTRIES_MAX: usize = 32;
+/// Maximum number of names in `secrets_in_artifacts`.
+const SECRETS_IN_ARTIFACTS_MAX: usize = 64;
 const KILL_GRACE_MAX: Span = Span::hours(1);
 /// Describes valid program paths, for error messages.
 pub const PROGRAMS_ALLOWED: &str = "expected an absolute path without `..`, such as /usr/bin/true";
@@ -101,9 +103,12 @@ pub(super) fn read(
     let user = fields.read("user", errors, |field, errors| user(field, context, errors));
     let directory = fields.read("directory", errors, directory);
     let artifacts = fields.read("artifacts", errors, patterns);
+    let secrets = secrets_in_artifacts(fields, errors);
     let junit = fields.read("junit", errors, pattern);
     let kill_grace = fields.read("kill_grace", errors, kill_grace);
     let (program, args) = command?;
+    let mut extension = super::script::extension(script, path);
+    extension.change(|extension| extension.secrets_in_artifacts = secrets);
     Some(ProcessAction {
         program,
         args,
@@ -115,7 +120,7 @@ pub(super) fn read(
         artifacts: artifacts.unwrap_or_default(),
         junit,
         kill_grace,
-        extension: super::script::extension(script, path),
+        extension,
     })
 }
 
@@ -151,6 +156,22 @@ pub(super) fn kill_grace(field: &Field<'_>, errors: &mut ValidationErrors) -> Op
 pub(super) fn patterns(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String>> {
     let patterns = field.elements_up_to(ARTIFACT_PATTERNS_MAX, "patterns", errors)?;
     Some(patterns.iter().filter_map(|element| pattern(element, errors)).collect())
+}
+
+/// Reads the secrets that an action's artifacts may contain. A misspelt name allows nothing, so it needs no check.
+pub(super) fn secrets_in_artifacts(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Vec<String> {
+    let Some(field) = fields.take("secrets_in_artifacts") else { return Vec::new() };
+    let mut names = Vec::new();
+    for element in field.elements_up_to(SECRETS_IN_ARTIFACTS_MAX, "secrets", errors).unwrap_or_default() {
+        let Some(name) = element.line(NAME_BYTES_MAX, errors) else { continue };
+        if name.contains(['{', '*']) {
+            let detail = "expected the name of one secret without braces, `parameters.NAME` or `id_token`";
+            errors.add(&element.pointer, detail);
+        } else {
+            names.push(name);
+        }
+    }
+    names
 }
 
 /// Reads a glob pattern of files below the working directory.

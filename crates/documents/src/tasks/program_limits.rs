@@ -55,6 +55,11 @@ pub fn memory_size(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<u
     bytes(field, MEMORY, "", errors)
 }
 
+/// Reads an amount of disk space in the same way. The largest is the largest integer that JavaScript holds exactly.
+pub fn storage_size(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<u64> {
+    bytes(field, 0..=u64::MAX >> 11, "", errors)
+}
+
 fn output(field: &Field<'_>, output_bytes_max: usize, errors: &mut ValidationErrors) -> Option<u64> {
     let most = " (execution.output_bytes_max of this node)";
     bytes(field, KIB..=output_bytes_max as u64, most, errors)
@@ -101,7 +106,7 @@ fn bytes(
 
 /// Formats a size in the largest unit that divides it.
 fn shown(bytes: u64) -> String {
-    let (unit, size) =
-        UNITS.into_iter().find(|(_, size)| bytes.is_multiple_of(*size)).unwrap_or(("bytes", 1));
+    let divides = |(_, size): &(&str, u64)| bytes > 0 && bytes.is_multiple_of(*size);
+    let (unit, size) = UNITS.into_iter().find(divides).unwrap_or(("bytes", 1));
     format!("{} {unit}", bytes / size)
 }

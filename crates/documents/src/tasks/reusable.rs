@@ -3,12 +3,15 @@
 //! An input arrives in `INPUT_NAME`. For a list or a map, that variable has the indexes or keys, and each value is in
 //! `INPUT_NAME__KEY`. No value is ever part of a text that the script parses, so none can become code.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::braces;
 use escapement_domain::json::quoted;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::texts::{
+    INPUT_KEY_SEPARATOR as KEY_SEPARATOR, INPUT_PREFIX as PREFIX, standard_credentials,
+};
 use escapement_domain::template::value_references;
 use escapement_formats::json::{
     self, Field, Fields, Shape, ValidationError, ValidationErrors, escaped, shown, suggestion,
@@ -20,8 +23,6 @@ use super::program::{ARGUMENTS_MAX, PATH_BYTES_MAX, VARIABLE_BYTES_MAX};
 use super::standard_steps::{StandardStep, standard_step, standard_steps};
 use super::{placed_actions, typed_value};
 
-const PREFIX: &str = "INPUT_";
-const KEY_SEPARATOR: &str = "__";
 const INPUTS_MAX: usize = 64;
 
 type Variables = BTreeMap<String, String>;
@@ -36,6 +37,8 @@ struct Input {
     default: Option<String>,
     /// Whether the step runs it as code, or it chooses the server that gets a credential.
     is_literal: bool,
+    /// Whether a value that is written in the task is masked.
+    is_credential: bool,
 }
 
 /// The file of a step.
@@ -65,17 +68,23 @@ impl Input {
         let mut keywords: Map<String, Value> = serde_json::from_str(field.node.text()).ok()?;
         let default = keywords.remove("default").map(|value| value.to_string());
         let is_literal = keywords.remove("literal") == Some(Value::Bool(true));
+        let Value::Bool(is_credential) = keywords.remove("credential").unwrap_or(Value::Bool(false)) else {
+            errors.add(field.pointer_to("credential"), "expected `true` or `false`");
+            return None;
+        };
         // As for a parameter, it only repeats whether there is a default.
         keywords.retain(|keyword, value| keyword != "required" || *value != default.is_none());
 
         let schema = Value::Object(keywords);
         let checked = if schema["type"] == "file" || !schema["secret"].is_null() {
-            Err((String::new(), "an input gets a file's path or a secret as a `string`".to_owned()))
+            let detail =
+                "an input gets a file's path or a secret as a `string`; to mask it, write `credential: true`";
+            Err((String::new(), detail.to_owned()))
         } else {
             ParameterSchema::cached(&schema.to_string()).map_err(|error| (error.pointer, error.detail))
         };
         checked.map_err(|(within, detail)| errors.add(format!("{}{within}", field.pointer), detail)).ok()?;
-        Some(Self { schema, default, is_literal })
+        Some(Self { schema, default, is_literal, is_credential })
     }
 
     /// Checks a value, and returns it in the shape that the schema asks for, as JSON text.
@@ -293,9 +302,16 @@ pub(super) fn read(
     read_action: ActionReader<'_>,
 ) -> Option<Action> {
     let with = fields.take("with");
+    let declared = fields.take("credentials");
     let Some(uses) = fields.take("uses") else {
         if let Some(with) = with {
             errors.add(&with.pointer, "`with` requires `uses`; a script of your own gets values in `env`");
+        }
+        if let Some(declared) = declared {
+            errors.add(
+                &declared.pointer,
+                "`credentials` requires `uses`; give a script of your own `{{secrets.NAME}}` in `env`",
+            );
         }
         return read_action(script, fields, errors);
     };
@@ -333,8 +349,33 @@ pub(super) fn read(
             errors.add(place, "this variable has an input of the step; set it in `with`");
         }
     }
-    action.change_extension(|extension| extension.uses = name);
+
+    let mut credentials = declared.map(|it| read_credentials(&it, &action, errors)).unwrap_or_default();
+    let inputs = file.iter().flat_map(|file| &file.inputs);
+    credentials.extend(inputs.filter(|(_, input)| input.is_credential).map(|(name, _)| name.clone()));
+    let standard = standard_credentials(name.as_deref().unwrap_or_default());
+    credentials.retain(|input| !standard.contains(&input.as_str()));
+
+    action.change_extension(|extension| {
+        extension.uses = name;
+        extension.credentials = credentials;
+    });
     Some(action)
+}
+
+/// Reads `credentials`, in which a task keeps the declarations of its copy of a step.
+fn read_credentials(field: &Field<'_>, action: &Action, errors: &mut ValidationErrors) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for element in field.elements_up_to(INPUTS_MAX, "inputs", errors).unwrap_or_default() {
+        let Some(name) = element.string(errors) else { continue };
+        let variable = format!("{PREFIX}{}", name.to_ascii_uppercase());
+        if is_input_name(&name) && action.env().is_some_and(|env| env.contains_key(&variable)) {
+            names.insert(name);
+        } else {
+            errors.add(&element.pointer, format!("the step has no input `{}`", shown(&name)));
+        }
+    }
+    names
 }
 
 /// The pointer below `with` of the input that a variable has.

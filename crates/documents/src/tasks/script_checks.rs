@@ -2,6 +2,8 @@
 //!
 //! The default Bash stops at a failed command, also in a pipe or in `name=$(…)`, and at a variable that nothing sets. Under
 //! another shell, a text that has one of these must say whether it stops there. A failure that every shell ignores gets a warning.
+//!
+//! A text that the parser does not understand, or that exceeds its budget, gets only the checks that need no parser.
 
 mod failures;
 mod variables;
@@ -11,7 +13,7 @@ use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::script::{InterpreterSource, Script};
 use escapement_formats::json::{Field, ValidationErrors, shown};
-use escapement_formats::shell::{PARSED_BYTES_MAX, Shell};
+use escapement_formats::shell::{PARSED_BYTES_MAX, ParseBudget, Shell};
 use escapement_security::references;
 
 use super::compiler::Unread;
@@ -247,10 +249,12 @@ pub(super) fn check(
     errors: &mut ValidationErrors,
 ) {
     let mut bytes_left = PARSED_BYTES_MAX;
+    let budget = ParseBudget::default();
     for source in sources(definition) {
         let mut found = source.misuses();
         let text = source.shell_text(&mut bytes_left);
-        let shell = text.as_deref().and_then(Shell::parse).filter(Shell::is_understood);
+        let shell =
+            text.as_deref().and_then(|text| Shell::parse_within(text, &budget)).filter(Shell::is_understood);
         let options = Options::of(&source, shell.as_ref());
 
         if let Some(shell) = &shell {
@@ -275,12 +279,18 @@ pub(super) fn check(
 pub(super) fn warnings(definition: &Definition) -> Vec<Warning> {
     let mut found = Vec::new();
     let mut bytes_left = PARSED_BYTES_MAX;
+    let budget = ParseBudget::default();
     for source in sources(definition) {
         let Some(text) = source.shell_text(&mut bytes_left) else { continue };
-        let (lint, details) = match Shell::parse(&text).filter(Shell::is_understood) {
+        let (lint, details) = match Shell::parse_within(&text, &budget).filter(Shell::is_understood) {
             Some(shell) => {
                 let options = Options::of(&source, Some(&shell));
                 (Lint::IgnoredFailure, failures::search(&source, &shell, options).warnings)
+            }
+            None if budget.is_spent() => {
+                let detail = "the task's scripts are too complex to parse, so this one was not searched for unset variables and \
+                              ignored failures";
+                (Lint::Syntax, vec![detail.to_owned()])
             }
             None => {
                 let detail = "it has a syntax error, or syntax that the parser does not know, so it was not searched for unset \

@@ -112,7 +112,7 @@ fn inherited_zone(successor: &Definition, find: Find<'_>) -> Option<Result<&'sta
     let mut zones = Vec::new();
     for id in predecessors(successor) {
         let predecessor = find(*id)?;
-        zones.push((zone_of(&predecessor, find)?, predecessor.name));
+        zones.push((zone_of(&predecessor, find)?, predecessor.name.unscoped().to_owned()));
     }
     let (zone, name) = zones.first()?;
     Some(match zones.iter().find(|(other, _)| other != zone) {

@@ -65,6 +65,7 @@ fn respond(status: &str, body: &str) -> String {
 fn post(url: &str) -> HttpAction {
     HttpAction {
         junit: false,
+        secrets_in_artifacts: Vec::new(),
         method: "POST".into(),
         url: url.into(),
         headers: BTreeMap::new(),

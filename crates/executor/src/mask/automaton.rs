@@ -4,13 +4,33 @@
 //! decides how much live output is held back, and it stores every match of a state, which takes superlinear
 //! memory for a value whose lines are suffixes of each other. Masking needs only the longest match.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// The index of a state. The limit on an action's secrets keeps the number of states far below its range.
 pub(super) type StateId = u32;
 
 /// The state in which no pattern has begun.
 pub(super) const START: StateId = 0;
+
+/// A text to find.
+pub(super) struct Pattern<'a> {
+    pub(super) text: &'a str,
+    /// The length from which a prefix of the text is a match too.
+    pub(super) prefix_bytes_min: usize,
+    /// Identifies it in a match.
+    pub(super) label: u32,
+}
+
+impl Pattern<'_> {
+    /// Whether its first `length` bytes are a match. Half a character is none, since other characters begin alike.
+    fn matches_at(&self, length: usize) -> bool {
+        length == self.text.len() || length >= self.prefix_bytes_min && self.text.is_char_boundary(length)
+    }
+
+    fn byte(&self, at: usize) -> Option<u8> {
+        self.text.as_bytes().get(at).copied()
+    }
+}
 
 /// A prefix of at least one pattern.
 #[derive(Clone, Copy, Default)]
@@ -23,8 +43,10 @@ struct State {
     /// The longest proper suffix that is also a state.
     fallback: StateId,
     length: u32,
-    /// Length of the longest pattern that ends here, or 0.
+    /// Length of the longest match that ends here, or 0.
     matched: u32,
+    /// The label of that match's pattern.
+    label: u32,
 }
 
 pub(super) struct Automaton {
@@ -34,17 +56,18 @@ pub(super) struct Automaton {
 }
 
 impl Automaton {
-    /// Builds the states breadth first, so that the fallback of a state is complete before it is needed.
-    pub(super) fn new(patterns: &BTreeSet<&[u8]>) -> Self {
-        let patterns: Vec<&[u8]> = patterns.iter().copied().collect();
+    /// Builds the states breadth first, so that the fallback of a state is complete before it is needed. The patterns
+    /// must be sorted.
+    pub(super) fn new(patterns: &[Pattern<'_>]) -> Self {
+        debug_assert!(patterns.is_sorted_by_key(|pattern| pattern.text));
         let mut automaton = Self { states: vec![State::default()], first: [START; 256] };
-        let mut queue = VecDeque::from([(START, &patterns[..])]);
+        let mut queue = VecDeque::from([(START, patterns)]);
         while let Some((id, with_prefix)) = queue.pop_front() {
             let parent = automaton.states[id as usize];
             let at = parent.length as usize;
             automaton.states[id as usize].first_child = automaton.states.len() as StateId;
-            for group in with_prefix.chunk_by(|one, other| one.get(at) == other.get(at)) {
-                let Some(&byte) = group[0].get(at) else { continue };
+            for group in with_prefix.chunk_by(|one, other| one.byte(at) == other.byte(at)) {
+                let Some(byte) = group[0].byte(at) else { continue };
                 let child = automaton.states.len() as StateId;
                 let fallback = if id == START {
                     automaton.first[usize::from(byte)] = child;
@@ -53,9 +76,12 @@ impl Automaton {
                     automaton.next(parent.fallback, byte)
                 };
                 let length = parent.length + 1;
-                let is_pattern = group[0].len() == at + 1;
-                let matched = if is_pattern { length } else { automaton.states[fallback as usize].matched };
-                automaton.states.push(State { byte, fallback, length, matched, ..State::default() });
+                let suffix = automaton.states[fallback as usize];
+                let (matched, label) = match group.iter().find(|pattern| pattern.matches_at(at + 1)) {
+                    Some(pattern) => (length, pattern.label),
+                    None => (suffix.matched, suffix.label),
+                };
+                automaton.states.push(State { byte, fallback, length, matched, label, ..State::default() });
                 automaton.states[id as usize].children += 1;
                 queue.push_back((child, group));
             }
@@ -86,9 +112,14 @@ impl Automaton {
         self.states[id as usize].length as usize
     }
 
-    /// The length of the longest pattern that ends with the latest byte, or 0.
+    /// The length of the longest match that ends with the latest byte, or 0.
     pub(super) fn match_length(&self, id: StateId) -> usize {
         self.states[id as usize].matched as usize
+    }
+
+    /// The label of the pattern of that match.
+    pub(super) fn match_label(&self, id: StateId) -> u32 {
+        self.states[id as usize].label
     }
 
     #[cfg(test)]

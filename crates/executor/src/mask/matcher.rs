@@ -76,20 +76,20 @@ pub(super) struct Matcher {
 }
 
 impl Matcher {
-    /// Reports the ranges of the stream that hold a value ending with this symbol.
+    /// Reports the ranges of the stream that hold a value ending with this symbol, each with its label. Padding has none.
     pub(super) fn push(
         &mut self,
         automaton: &Automaton,
         symbol: Symbol,
-        found: &mut impl FnMut(Range<usize>),
+        found: &mut impl FnMut(Range<usize>, Option<u32>),
     ) {
         if let Some(start) = self.plain.push(automaton, symbol.byte, symbol.start) {
-            found(start..symbol.end);
+            found(start..symbol.end, Some(automaton.match_label(self.plain.state)));
         }
         let padding = std::mem::take(&mut self.padding);
         if symbol.byte == b'=' && padding > 0 {
             self.padding = padding - 1;
-            found(symbol.start..symbol.end);
+            found(symbol.start..symbol.end, None);
         }
         match base64_digit(symbol.byte) {
             Some(digit) => self.push_digit(automaton, digit, symbol, found),
@@ -102,7 +102,7 @@ impl Matcher {
         automaton: &Automaton,
         digit: u8,
         symbol: Symbol,
-        found: &mut impl FnMut(Range<usize>),
+        found: &mut impl FnMut(Range<usize>, Option<u32>),
     ) {
         let mut offset = 0;
         let mut columns = 1;
@@ -113,9 +113,10 @@ impl Matcher {
             // The second, third and fourth digit of a group each complete a byte.
             for place in 1..4 {
                 let byte = before.digit << (2 * place) | digit >> (6 - 2 * place);
-                if let Some(start) = self.by_offset[(offset + 4 - place) % 4].push(automaton, byte, start) {
+                let search = &mut self.by_offset[(offset + 4 - place) % 4];
+                if let Some(start) = search.push(automaton, byte, start) {
                     self.padding = PADDING_MAX;
-                    found(start..symbol.end);
+                    found(start..symbol.end, Some(automaton.match_label(search.state)));
                 }
             }
         }

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::REPLACEMENT;
 use super::automaton::Automaton;
@@ -55,7 +56,8 @@ impl Decoding {
     /// Takes a symbol, or `None` at the end of the stream.
     fn push(&mut self, automaton: &Automaton, symbol: Option<Symbol>, held: &mut Held) {
         let Self { outer, inner, matcher, .. } = self;
-        let mut search = |symbol| matcher.push(automaton, symbol, &mut |range| held.mask(range));
+        let mut search =
+            |symbol| matcher.push(automaton, symbol, &mut |range, label| held.mask(range, label));
         let mut decode = |symbol| match inner {
             Some(inner) => inner.push(symbol, &mut search),
             None => search(symbol),
@@ -84,6 +86,8 @@ struct Held {
     /// The end of the matches that start in released bytes.
     masked_until: usize,
     ends_with_replacement: bool,
+    /// The label of the first match in the stream.
+    first_label: Option<u32>,
 }
 
 impl Held {
@@ -91,7 +95,8 @@ impl Held {
         self.start + self.bytes.len()
     }
 
-    fn mask(&mut self, range: Range<usize>) {
+    fn mask(&mut self, range: Range<usize>, label: Option<u32>) {
+        self.first_label = self.first_label.or(label);
         let (_, length) = &mut self.bytes[range.start - self.start];
         *length = u32::try_from(range.len()).unwrap_or(u32::MAX).max(*length);
     }
@@ -112,22 +117,22 @@ impl Held {
 }
 
 /// See the [module](self).
-pub(crate) struct MaskedStream<'a> {
+pub(crate) struct MaskedStream {
     /// `None` if there is nothing to mask.
-    automaton: Option<&'a Automaton>,
+    automaton: Option<Arc<Automaton>>,
     raw: Matcher,
     decodings: Vec<Decoding>,
     held: Held,
 }
 
-impl<'a> MaskedStream<'a> {
-    pub(super) fn new(automaton: Option<&'a Automaton>) -> Self {
+impl MaskedStream {
+    pub(super) fn new(automaton: Option<Arc<Automaton>>) -> Self {
         Self { automaton, raw: Matcher::default(), decodings: Vec::new(), held: Held::default() }
     }
 
     /// Takes the next bytes, and appends to `output` what can be released.
     pub(crate) fn push(&mut self, bytes: &[u8], output: &mut Vec<u8>) {
-        let Some(automaton) = self.automaton else { return output.extend_from_slice(bytes) };
+        let Some(automaton) = &self.automaton.clone() else { return output.extend_from_slice(bytes) };
         for &byte in bytes {
             let start = self.held.end();
             let symbol = Symbol { byte, start, end: start + 1 };
@@ -135,7 +140,7 @@ impl<'a> MaskedStream<'a> {
             if begins_escape(byte) {
                 self.start_decodings(byte);
             }
-            self.raw.push(automaton, symbol, &mut |range| self.held.mask(range));
+            self.raw.push(automaton, symbol, &mut |range, label| self.held.mask(range, label));
             for decoding in &mut self.decodings {
                 decoding.push(automaton, Some(symbol), &mut self.held);
             }
@@ -150,17 +155,27 @@ impl<'a> MaskedStream<'a> {
 
     /// Appends the rest to `output`.
     pub(crate) fn finish(mut self, ending: Ending, output: &mut Vec<u8>) {
-        let Some(automaton) = self.automaton else { return };
         let end = self.held.end();
         if ending == Ending::Truncated
             && let Some(start) = self.matchers().filter_map(Matcher::prefix_start).min()
         {
-            self.held.mask(start..end);
+            self.held.mask(start..end, None);
         }
+        self.end_escapes();
+        self.held.release(end, output);
+    }
+
+    /// Decodes the sequences that the end of the stream completes.
+    pub(super) fn end_escapes(&mut self) {
+        let Some(automaton) = &self.automaton else { return };
         for decoding in &mut self.decodings {
             decoding.push(automaton, None, &mut self.held);
         }
-        self.held.release(end, output);
+    }
+
+    /// The label of the first value that was found.
+    pub(super) fn first_label(&self) -> Option<u32> {
+        self.held.first_label
     }
 
     #[cfg(test)]

@@ -1,5 +1,8 @@
 //! Masking of streams: encodings, arbitrary splits, what is held back, and the work for worst-case input.
 
+mod prefixes;
+mod search;
+
 use std::cell::Cell;
 
 use base64::Engine as _;

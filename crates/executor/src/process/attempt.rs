@@ -183,6 +183,7 @@ impl<'a> Attempt<'a> {
         splitter.note_selection(transcript);
         if let Some(writer) = writer {
             let mut files = AttemptFiles::new(writer, transcript);
+            files.search = program.search.clone();
             if let Some(pattern) = order.action.junit().filter(|_| !splitter.is_idle()) {
                 files.expect_reports(format!("this attempt wrote no test report that matches `{pattern}`"));
             }

@@ -19,6 +19,7 @@ use super::{Inner, ResolvedRules, millis};
 use crate::ATTEMPT_FILES;
 use crate::container::{Container, ContainerHandle, WORKSPACE};
 use crate::launcher::{GuardianMessage, Launch, Limits, StablePath, Wanted};
+use crate::mask::SecretSearch;
 use crate::output::Transcript;
 use crate::test_plan::{SCRIPT_VARIABLE, splitter};
 use crate::users::Identity;
@@ -38,6 +39,8 @@ pub(super) struct Program<'a> {
     pub(super) workspace: Option<&'a Path>,
     /// Whether its action contains a secret or a token.
     pub(super) has_secrets: bool,
+    /// The secrets that its artifacts must not contain.
+    pub(super) search: SecretSearch,
     work: Work<'a>,
     rules: &'a ResolvedRules,
 }
@@ -82,7 +85,16 @@ impl<'a> Program<'a> {
             }
             _ => return Err("this executor runs programs and containers only".into()),
         };
-        Ok(Self { order, identity, directory, workspace: None, has_secrets: false, work, rules })
+        Ok(Self {
+            order,
+            identity,
+            directory,
+            workspace: None,
+            has_secrets: false,
+            search: SecretSearch::default(),
+            work,
+            rules,
+        })
     }
 
     /// Whose programs it may share a guardian with. A secret would stay in the guardian's memory, and a container's

@@ -364,6 +364,12 @@ impl<'a> Substitution<'a> {
         Ok(&values[key])
     }
 
+    /// The secrets and tokens so far, each after the name that it has in `secrets_in_artifacts`.
+    pub(super) fn named_secrets(&self) -> Vec<(String, String)> {
+        let tokens = self.token_values.values().map(|token| ("id_token".to_owned(), token.clone()));
+        self.secret_values.clone().into_iter().chain(tokens).collect()
+    }
+
     /// `written` has the credentials that are written in the action, which are masked like its secrets.
     pub(super) fn finish(mut self, written: &[String]) -> SecretUse {
         self.in_authority.sort();
@@ -372,7 +378,12 @@ impl<'a> Substitution<'a> {
         let hosts: Vec<String> = hosts.map(|value| value.to_ascii_lowercase()).collect();
         let values = self.secret_values.values().chain(self.token_values.values()).chain(&hosts);
         let values: Vec<&str> = values.chain(written).map(String::as_str).collect();
-        SecretUse { is_present: !values.is_empty(), mask: Mask::of(values), in_url: self.in_url }
+        SecretUse {
+            is_present: !values.is_empty(),
+            mask: Mask::of(values),
+            in_url: self.in_url,
+            ..SecretUse::default()
+        }
     }
 }
 
@@ -394,6 +405,7 @@ mod tests {
             body: Some(body.into()),
             completion: Default::default(),
             junit: false,
+            secrets_in_artifacts: Vec::new(),
         }
     }
 

@@ -40,6 +40,7 @@ fn call(url: &str, header: (&str, &str), body: &str) -> Action {
         body: Some(body.into()),
         completion: Completion::Response,
         junit: false,
+        secrets_in_artifacts: Vec::new(),
     })
 }
 

@@ -115,7 +115,7 @@ async fn an_operation_ends_when_an_operator_stops_it_or_its_requester_is_disable
 
     let operation = api.send(post(CANCEL).token(&olga)).await.expect(202);
     let admin = escapement_service::testing::caller("ada", "acme", &[Role::Admin]);
-    api.node.service.access_service().set_user_disabled(&admin, "olga", true).await.expect("disabled");
+    api.node.service.access_service().disable_user(&admin, "olga", Vec::new()).await.expect("disabled");
     assert_eq!(finish(&api, &operation).await, json!(["stopped", 0, 0, 1]));
 }
 

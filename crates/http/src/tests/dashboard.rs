@@ -9,6 +9,8 @@ mod inputs;
 mod jobs;
 mod ledger;
 mod lists;
+mod masks;
+mod sessions;
 mod settings;
 mod sizes;
 mod totals;

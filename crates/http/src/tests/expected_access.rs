@@ -164,14 +164,14 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
     ),
     (Bearer, "audit.read-all", NoReach, "read_audit_base"),
     (Bearer, "secrets.manage", NoReach, "put_secret list_secrets delete_secret"),
-    (Bearer, "tokens.manage", NoLimits, "create_api_key put_grant change_task_owner"),
+    (Bearer, "tokens.manage", NoLimits, "create_api_key rotate_api_key put_grant change_task_owner"),
     (Bearer, "tasks.read", NoReach, "list_owned_tasks"),
     (
         Bearer,
         "tokens.manage",
         NoReach,
         "list_api_keys revoke_api_key revoke_token list_revoked_tokens disable_user list_disabled_users enable_user \
-         list_grants revoke_grant",
+         confirm_api_keys list_grants revoke_grant",
     ),
     (
         Bearer,

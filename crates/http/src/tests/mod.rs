@@ -27,6 +27,7 @@ mod occurrences;
 mod offline;
 mod openapi;
 mod pings;
+mod pool;
 mod proxy;
 mod publications;
 mod revocation;
@@ -39,6 +40,7 @@ mod skipped_steps;
 mod statistics;
 mod subcodes;
 mod tasks;
+mod uploads;
 
 use std::num::NonZeroU32;
 use std::time::Duration;

@@ -67,6 +67,7 @@ async fn a_task_has_the_fields_that_are_described() {
         "warnings",
         "loan",
         "no_loan_reason",
+        "masked",
         "pending_timers",
         "next_timer_at",
         "hold",

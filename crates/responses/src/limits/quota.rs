@@ -17,7 +17,7 @@ pub struct QuotaUse {
     pub fires_this_minute: Option<u32>,
     /// The number of unfinished executions.
     pub open_executions: u64,
-    /// The size of the tenant's events on the responding node's disk, in bytes.
+    /// The size of the tenant's events and uploaded files on the responding node's disk, in bytes.
     pub stored_bytes: u64,
 }
 

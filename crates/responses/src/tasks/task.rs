@@ -58,6 +58,9 @@ pub struct Task<Definition = TaskDefinition> {
     /// Present if the task has pending timers: when the first is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_timer_at: Option<String>,
+    /// Present if the definition has `***` in place of credentials, because the caller may not change the task.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub masked: bool,
     /// In responses to a create or update: warnings about input that was accepted but is probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -154,6 +157,7 @@ impl From<TaskView> for Task {
             no_loan_reason: task.no_loan_reason,
             pending_timers: task.pending_timers.map(|(count, _)| count as u64),
             next_timer_at: task.pending_timers.map(|(_, at)| at.to_string()),
+            masked: task.is_masked,
             warnings: task.warnings,
         }
     }

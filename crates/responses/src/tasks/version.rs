@@ -22,6 +22,9 @@ pub struct TaskVersion {
     /// The definition. Credentials are masked for callers who may not change the task.
     #[schema(value_type = TaskDefinition)]
     pub definition: Value,
+    /// Present if the definition has `***` in place of credentials, because the caller may not change the task.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub masked: bool,
 }
 
 impl TaskVersion {
@@ -35,6 +38,7 @@ impl TaskVersion {
             by: version.by.to_string(),
             changed: previous.map(|it| changed_fields(&definition_json(&it.definition), &definition)),
             definition,
+            masked: !version.concealed.is_empty(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use escapement_formats::string_enum;
+use escapement_service::access::ScopedNames;
 use escapement_service::workflows::clean_up::CleanUp;
 use escapement_service::workflows::host_grid::HostGrid;
 use escapement_service::workflows::runs::{self, RunView, StepView};
@@ -86,7 +87,7 @@ impl HostGridRow {
 impl RunExtension {
     /// The fields of a workflow's run.
     #[must_use]
-    pub fn new(clean_up: Option<CleanUp>, grid: Option<HostGrid<'_>>) -> Self {
+    pub fn new(clean_up: Option<CleanUp>, grid: Option<HostGrid<'_>>, names: ScopedNames<'_>) -> Self {
         let (cleaned_up_by, retry_from) = clean_up.map(|it| (it.step, it.retry_from)).unzip();
         let mut extension = Self { cleaned_up_by, retry_from, ..Self::default() };
         let Some(grid) = grid else { return extension };
@@ -99,7 +100,9 @@ impl RunExtension {
                 host.cells.iter().map(|cell| cell.map_or(HostGridRow::NO_STATUS, |row| row.status.name()));
             let statuses: Vec<String> = statuses.map(str::to_owned).collect();
             let reason = host.cause.and_then(|row| match &row.error {
-                Some(error) if row.status.is_failure() => error.lines().next().map(str::to_owned),
+                Some(error) if row.status.is_failure() => {
+                    names.error(error).lines().next().map(str::to_owned)
+                }
                 _ => host_reason(row),
             });
             let position = *positions.entry(format!("{statuses:?} {reason:?}")).or_insert(rows.len());
@@ -194,27 +197,27 @@ string_enum! {
     }
 }
 
-impl From<RunView> for Run {
-    fn from(run: RunView) -> Self {
+impl Run {
+    pub(super) fn of_chain(run: RunView, names: ScopedNames<'_>) -> Self {
         Self {
             id: run.id.to_string(),
             task_id: run.task.to_string(),
             status: RunStatus::from(run.status).into(),
             started_at: run.started_at.map(|instant| instant.to_string()),
             finished_at: run.finished_at.map(|instant| instant.to_string()),
-            steps: run.steps.into_iter().map(Step::from).collect(),
+            steps: run.steps.into_iter().map(|step| Step::of_chain(step, names)).collect(),
         }
     }
 }
 
-impl From<StepView> for Step {
-    fn from(step: StepView) -> Self {
+impl Step {
+    fn of_chain(step: StepView, names: ScopedNames<'_>) -> Self {
         let row = step.row.as_deref();
         Self {
             name: None,
             needs: Vec::new(),
             matrix: None,
-            error: row.and_then(|row| Some(row.error.as_ref()?.to_string())),
+            error: row.and_then(|row| Some(names.error(row.error.as_ref()?))),
             task_id: step.task.to_string(),
             task_name: step.name,
             execution_id: row.map(|row| row.id.to_string()),

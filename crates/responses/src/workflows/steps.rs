@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use escapement_domain::execution::state::Status as DomainStatus;
 pub use escapement_domain::workflow::item_label;
+use escapement_service::access::ScopedNames;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::steps::{WholeRun, WorkflowStep, WorkflowView};
 use serde::{Deserialize, Serialize};
@@ -67,7 +68,7 @@ pub struct MatrixItem {
 }
 
 impl MatrixItem {
-    fn of(index: u32, row: &ExecutionRow) -> Self {
+    fn of(index: u32, row: &ExecutionRow, names: ScopedNames<'_>) -> Self {
         let host = row.item_host().map(|host| &**host).or_else(|| row.host());
         Self {
             index,
@@ -76,7 +77,7 @@ impl MatrixItem {
             reason: host.and_then(|_| host_reason(row)),
             execution_id: row.id.to_string(),
             status: Status::from(row.status).into(),
-            error: row.error.as_ref().map(ToString::to_string),
+            error: row.error.as_ref().map(|error| names.error(error)),
             started_at: row.fired_at.map(|instant| instant.to_string()),
             finished_at: row.finished_at.map(|instant| instant.to_string()),
         }
@@ -94,33 +95,39 @@ pub fn host_reason(row: &ExecutionRow) -> Option<String> {
 /// A page of a step's items from position `start`. `cursor` encodes the position at which the next one starts.
 pub fn items_of(
     step: &WorkflowStep,
+    names: ScopedNames<'_>,
     status: Option<DomainStatus>,
     start: u32,
     limit: usize,
     cursor: impl FnOnce(u32) -> String,
 ) -> List<MatrixItem> {
     let mut rows = step.items.range(start..).filter(|(_, row)| status.is_none_or(|only| only == row.status));
-    let items = rows.by_ref().take(limit).map(|(index, row)| MatrixItem::of(*index, row)).collect();
+    let items = rows.by_ref().take(limit).map(|(index, row)| MatrixItem::of(*index, row, names)).collect();
     List { items, next_cursor: rows.next().map(|(index, _)| cursor(*index)) }
 }
 
 impl Run {
     /// Converts a run. `cursor` encodes the position at which the items of the named step continue.
-    pub fn whole(whole: WholeRun, cursor: impl Fn(&str, u32) -> String) -> Self {
-        let mut run = Self::from(whole.run);
+    pub fn whole(whole: WholeRun, names: ScopedNames<'_>, cursor: impl Fn(&str, u32) -> String) -> Self {
+        let mut run = Self::of_chain(whole.run, names);
         if let Some(workflow) = &whole.workflow {
-            run.steps.splice(..0, workflow.steps.iter().map(|step| step_of(workflow, step, &cursor)));
+            run.steps.splice(..0, workflow.steps.iter().map(|step| step_of(workflow, step, names, &cursor)));
         }
         run
     }
 }
 
-fn step_of(workflow: &WorkflowView, step: &WorkflowStep, cursor: impl Fn(&str, u32) -> String) -> Step {
+fn step_of(
+    workflow: &WorkflowView,
+    step: &WorkflowStep,
+    names: ScopedNames<'_>,
+    cursor: impl Fn(&str, u32) -> String,
+) -> Step {
     let row = step.row.as_deref();
     let skip = workflow.row.workflow.as_ref().and_then(|rounds| rounds.skip_of(step.position));
     let matrix = (step.total.is_some() || !step.items.is_empty()).then(|| {
         let List { items, next_cursor } =
-            items_of(step, None, 0, ITEMS_IN_RUN, |next| cursor(&step.name, next));
+            items_of(step, names, None, 0, ITEMS_IN_RUN, |next| cursor(&step.name, next));
         let counts = step.counts().into_iter().map(|(status, count)| (status.name().to_owned(), count));
         MatrixProgress {
             total: step.total,
@@ -136,7 +143,7 @@ fn step_of(workflow: &WorkflowView, step: &WorkflowStep, cursor: impl Fn(&str, u
         name: Some(step.name.to_string()),
         needs: step.needs.iter().map(ToString::to_string).collect(),
         matrix,
-        error: if skip.is_some() { None } else { row.and_then(|row| Some(row.error.as_ref()?.to_string())) },
+        error: if skip.is_some() { None } else { row.and_then(|row| Some(names.error(row.error.as_ref()?))) },
         task_id: workflow.row.task.to_string(),
         task_name: workflow.task_name.as_ref().map(|task| format!("{task}/{}", step.name)),
         execution_id: row.map(|row| row.id.to_string()),

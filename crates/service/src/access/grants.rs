@@ -87,8 +87,8 @@ fn may_give(caller: &Caller, granted: &GrantedRole) -> Result<(), ServiceError> 
 }
 
 impl<'a> AccessService<'a> {
-    /// A new key gets the grants on its name, so its creator must be able to give them.
-    pub(super) fn may_name_key(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
+    /// A key has the grants on its name, so whoever gets its secret must be able to give them.
+    pub(super) fn may_name_key(self, caller: &Caller, name: &str, remedy: &str) -> Result<(), ServiceError> {
         let custom = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
         let is_withheld = |grant: &Grant| {
             grant.subject.strip_prefix(API_KEY_SUBJECT) == Some(name)
@@ -98,7 +98,7 @@ impl<'a> AccessService<'a> {
         match self.stored_grants(caller.tenant()).into_iter().find(|(_, stored)| is_withheld(&stored.grant)) {
             Some((grant, _)) => Err(ServiceError::Forbidden {
                 reason: format!(
-                    "a key of this name gets the grant `{grant}`, which gives more than you have; choose another name"
+                    "a key of this name gets the grant `{grant}`, which gives more than you have; {remedy}"
                 ),
             }),
             None => Ok(()),

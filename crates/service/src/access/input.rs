@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_documents::tasks::{check_name, labels};
-use escapement_domain::limits::{SECRET_BYTES_MAX, SECRET_OWNERS_MAX, TOKEN_ID_BYTES_MAX};
+use escapement_domain::limits::{API_KEYS_MAX, SECRET_BYTES_MAX, SECRET_OWNERS_MAX, TOKEN_ID_BYTES_MAX};
 use escapement_domain::security as domain;
 use escapement_domain::security::KeyLimits;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -20,6 +20,9 @@ use crate::limits::gate_input::queue;
 
 /// Maximum lifetime of an API key.
 const KEY_LIFETIME_MAX: Span = Span::hours(24 * 366 * 10);
+/// How long the replaced secret of an API key stays valid, unless the request says otherwise.
+const KEY_OVERLAP_DEFAULT: Span = Span::hours(24);
+const KEY_OVERLAP_MAX: Span = Span::hours(24 * 90);
 
 request_body! {
     /// The value and scope of a secret.
@@ -81,6 +84,29 @@ request_body! {
 }
 
 request_body! {
+    /// A request to give an API key a new secret.
+    #[derive(Debug, ToSchema)]
+    pub struct WantedRotation("a rotation") {
+        /// How long the present secret stays valid, up to 90 days; `0s` ends it at once. Default: `1d`.
+        #[schema(example = "1h")]
+        overlap: Option<Span> as Option<String> = optional(read::span(Span::ZERO..=KEY_OVERLAP_MAX)),
+        /// The lifetime of the new secret. Default: that of the present one.
+        #[schema(example = "90d")]
+        expires_in: Option<Span> as Option<String> = optional(read::span(Span::minutes(1)..=KEY_LIFETIME_MAX)),
+    }
+}
+
+request_body! {
+    /// The suspended API keys to confirm.
+    #[derive(Debug, ToSchema)]
+    pub struct KeysToConfirm("the API keys to be confirmed") {
+        /// Their names.
+        #[schema(example = json!(["ci"]))]
+        names: Vec<Arc<str>> as Vec<String> = required(key_names),
+    }
+}
+
+request_body! {
     /// The token to revoke.
     #[derive(Debug, ToSchema)]
     pub struct TokenToRevoke("a token to be revoked") {
@@ -110,6 +136,9 @@ request_body! {
         /// The `sub` of their tokens; `key:NAME` for an API key.
         #[schema(example = "ada")]
         subject: String = required(read::line(SUBJECT_BYTES_MAX)),
+        /// The names of those of their API keys that keep working. The others are suspended.
+        #[schema(example = json!(["ci"]))]
+        keep_keys: Vec<Arc<str>> as Vec<String> = optional(key_names) or Vec::new(),
     }
 }
 
@@ -201,12 +230,32 @@ pub fn token_to_revoke(node: Node<'_>) -> Result<(String, Option<Timestamp>), Ve
     read::document(node, TokenToRevoke::read).map(|body| (body.jti, body.expires_at))
 }
 
-/// Parses the subject of a user to disable.
+/// Parses the terms of a rotation. Without a document, they are the defaults.
 ///
 /// # Errors
 /// All validation errors, at least one.
-pub fn user_to_disable(node: Node<'_>) -> Result<String, Vec<ValidationError>> {
-    read::document(node, UserToDisable::read).map(|body| body.subject)
+pub fn rotation(node: Option<Node<'_>>) -> Result<service::RotationInput, Vec<ValidationError>> {
+    let body = node.map(|node| read::document(node, WantedRotation::read)).transpose()?;
+    Ok(service::RotationInput {
+        overlap: body.as_ref().and_then(|body| body.overlap).unwrap_or(KEY_OVERLAP_DEFAULT),
+        expires_in: body.and_then(|body| body.expires_in),
+    })
+}
+
+/// Parses the names of the API keys to confirm.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn keys_to_confirm(node: Node<'_>) -> Result<Vec<Arc<str>>, Vec<ValidationError>> {
+    read::document(node, KeysToConfirm::read).map(|body| body.names)
+}
+
+/// Parses a request to disable a user.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn user_to_disable(node: Node<'_>) -> Result<UserToDisable, Vec<ValidationError>> {
+    read::document(node, UserToDisable::read)
 }
 
 /// Validates the new owner of a task.
@@ -216,6 +265,21 @@ pub fn user_to_disable(node: Node<'_>) -> Result<String, Vec<ValidationError>> {
 #[doc(hidden)]
 pub fn wanted_owner(node: Node<'_>) -> Result<String, Vec<ValidationError>> {
     read::document(node, WantedOwner::read).map(|body| body.owner)
+}
+
+fn key_names(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Arc<str>>> {
+    let elements = field.elements(errors)?;
+    if elements.len() > API_KEYS_MAX {
+        errors
+            .add(&field.pointer, format!("at most {API_KEYS_MAX} names are allowed, got {}", elements.len()));
+        return None;
+    }
+    let mut read = |element: &Field<'_>| {
+        let name = element.string(errors)?;
+        api_key_name(&name).map_err(|error| errors.add(&element.pointer, error.detail)).ok()?;
+        Some(Arc::from(name))
+    };
+    Some(elements.iter().filter_map(&mut read).collect())
 }
 
 fn queues(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Arc<str>>> {

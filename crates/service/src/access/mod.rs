@@ -8,11 +8,14 @@ pub mod input;
 pub(crate) mod owner_grant;
 pub(crate) mod revoked_tokens;
 mod scope;
+mod sessions;
 pub(crate) mod steps;
 pub mod task_rights;
 pub(crate) mod tenants;
 pub(crate) mod users;
 pub(crate) mod visibility;
+
+pub use self::scope::ScopedNames;
 
 crate::feature::feature_service! {
     /// API keys, grants, revoked tokens, disabled users and tenants.

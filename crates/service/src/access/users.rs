@@ -11,7 +11,7 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::replica::security::DisabledUser;
-use escapement_domain::security::SecurityRequest;
+use escapement_domain::security::{API_KEY_SUBJECT, SecurityRequest};
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Principal, TokenError};
@@ -32,31 +32,62 @@ pub struct DisabledUserView {
 }
 
 impl<'a> AccessService<'a> {
-    /// Disables or enables a user in the caller's tenant.
+    /// Disables a user in the caller's tenant, and suspends their API keys except for `kept_keys`.
     ///
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
-    pub async fn set_user_disabled(
+    pub async fn disable_user(
         self,
         caller: &Caller,
         subject: &str,
-        is_disabled: bool,
+        kept_keys: Vec<Arc<str>>,
     ) -> Result<(), ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        if is_disabled && subject == caller.principal.subject {
-            let detail = "you cannot disable yourself: ask another administrator".into();
-            return Err(ServiceError::Invalid {
-                faults: vec![ValidationError { pointer: "/subject".into(), detail }],
-            });
+        let invalid = |pointer: &str, detail: String| ServiceError::Invalid {
+            faults: vec![ValidationError { pointer: pointer.into(), detail }],
+        };
+        if subject == caller.principal.subject {
+            return Err(invalid("/subject", "you cannot disable yourself: ask another administrator".into()));
         }
         self.require(Capability::DisabledUsers, "disabled users").await?;
-        let subject = subject.into();
-        let since = Since;
-        let request = match is_disabled {
-            true => SecurityRequest::DisableUser { subject, since },
-            false => SecurityRequest::EnableUser { subject, since },
-        };
+        if !kept_keys.is_empty() {
+            self.require(Capability::KeySuspensions, "suspended API keys").await?;
+        }
+
+        let subject: Arc<str> = subject.into();
+        if let Some(own) = caller.principal.subject.strip_prefix(API_KEY_SUBJECT)
+            && kept_keys.iter().all(|kept| **kept != *own)
+            && self.would_suspend(caller.tenant(), &subject, own)
+        {
+            let detail = format!(
+                "this would suspend the API key `{own}`, which you are using: keep it, or use a token"
+            );
+            return Err(invalid("/keep_keys", detail));
+        }
+
+        let request = SecurityRequest::DisableUser { subject, since: Since, kept_keys };
+        self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
+    }
+
+    fn would_suspend(self, tenant: &str, subject: &Arc<str>, key: &str) -> bool {
+        let now = self.now();
+        self.deps.machine.read(|replica| {
+            let is_known = |tenant| replica.security().keys_known_to(tenant, subject, now).contains(key);
+            Capability::KeySuspensions.is_in(replica.format())
+                && replica.tenant_number(tenant).is_some_and(is_known)
+        })
+    }
+
+    /// Enables a user in the caller's tenant, and the API keys that were suspended with them.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn enable_user(self, caller: &Caller, subject: &str) -> Result<(), ServiceError> {
+        caller.may(Permission::ManageTokens)?;
+        self.require(Capability::DisabledUsers, "disabled users").await?;
+        let request = SecurityRequest::EnableUser { subject: subject.into(), since: Since };
         self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
     }
 

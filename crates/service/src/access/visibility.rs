@@ -2,11 +2,13 @@
 
 use escapement_boxed::boxed;
 use escapement_documents::tasks::TaskNames;
+use escapement_domain::by_date::RerunRejection;
 use escapement_domain::extension::RejectionExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::response::Rejection;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::name::HIDDEN_NAME;
 use escapement_domain::task::rules::{Requirement, Rules};
 use escapement_domain::task::state::Task;
 use escapement_domain::workflow::Step;
@@ -36,9 +38,19 @@ fn taken_name(rejection: &Rejection) -> Option<(&str, &str, TaskId)> {
     }
 }
 
+/// The name of the predecessor that a rerun lacks.
+fn lacking_predecessor(rejection: &mut Rejection) -> Option<&mut String> {
+    match rejection {
+        Rejection::Extension(RejectionExtension::Rerun(RerunRejection::Incomplete(name), _)) => Some(name),
+        _ => None,
+    }
+}
+
 /// Whether a rejection identifies a task that the request did not name.
 pub(crate) fn names_other_tasks(rejection: &mut Rejection) -> bool {
-    taken_name(rejection).is_some() || named_tasks(rejection).is_some()
+    taken_name(rejection).is_some()
+        || named_tasks(rejection).is_some()
+        || lacking_predecessor(rejection).is_some()
 }
 
 impl<'a> AccessService<'a> {
@@ -51,6 +63,12 @@ impl<'a> AccessService<'a> {
             let detail = format!("another task has the name `{name}`; choose another name");
             let error = ValidationError { pointer: format!("{pointer}/name"), detail };
             return ServiceError::Invalid { faults: vec![error] };
+        }
+
+        if let Some(name) = lacking_predecessor(&mut rejection)
+            && !self.names_for(caller).is_visible(name)
+        {
+            *name = HIDDEN_NAME.into();
         }
 
         // A task that does not exist is one that the request would have created.
@@ -86,9 +104,8 @@ impl<'a> AccessService<'a> {
     /// The current name of a task, unless it was deleted or is hidden from the caller.
     #[must_use]
     pub fn visible_name(self, caller: &Caller, task: TaskId) -> Option<String> {
-        let task =
-            self.task_service().find_task(caller.tenant(), task).filter(|task| caller.reaches(task))?;
-        Some(task.definition.header().ok()?.name.to_owned())
+        let task = self.task_service().find_task(caller.tenant(), task)?;
+        caller.name_of(&task).map(str::to_owned)
     }
 
     /// Requires a task to be in the caller's scope.

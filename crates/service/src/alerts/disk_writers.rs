@@ -88,13 +88,12 @@ impl<'a> AlertService<'a> {
         let named: Vec<String> = self.deps.machine.read(|replica| {
             let describe = |&(mib, (tenant, task)): &(u64, (TenantId, TaskId))| {
                 let task = replica.task(tenant, task).filter(|_| mib > 0)?;
-                let name = task.definition.header().ok()?.name;
+                let name = caller.name_of(task)?;
                 let tenant: &str = replica.tenant_name(tenant)?;
                 if sees_all {
                     return Some(format!("`{name}` of tenant {tenant} (about {mib} MiB)"));
                 }
-                (tenant == caller.tenant() && caller.reaches(task))
-                    .then(|| format!("`{name}` (about {mib} MiB)"))
+                (tenant == caller.tenant()).then(|| format!("`{name}` (about {mib} MiB)"))
             };
             largest.iter().rev().filter_map(describe).take(NAMED_MAX).collect()
         });

@@ -142,8 +142,10 @@ impl EventFeed {
                 deps.read_models.events(tenant, &query)
             })?;
             self.after = records.last().map_or(self.after, |last| last.header.sequence);
-            let matching: Vec<Arc<Record>> =
-                records.into_iter().filter(|record| self.wants(record)).collect();
+            let names = self.service.names_for(&self.caller);
+            let wanted = records.into_iter().filter(|record| self.wants(record));
+            let matching =
+                Vec::from_iter(wanted.map(|record| names.redacted(&record).map_or(record, Arc::new)));
             if !matching.is_empty() || !has_more {
                 return Ok((matching, has_more));
             }

@@ -33,7 +33,12 @@ impl<'a> AuditService<'a> {
         self.access_service().require_readable(caller, task)?;
         let tenant = self.tenant_number(caller.tenant()).ok_or(ServiceError::NoSuchTask)?;
         let head = self.stream_head(tenant, task).await?;
-        let page = self.deps.read_models.stream(tenant, task, head, after, limit)?;
+        let mut page = self.deps.read_models.stream(tenant, task, head, after, limit)?;
+        for record in &mut page.records {
+            if let Some(redacted) = self.names_for(caller).redacted(record) {
+                *record = redacted;
+            }
+        }
         let unknown = page.records.is_empty() && after == 0 && head.is_none();
         if unknown { Err(ServiceError::NoSuchTask) } else { Ok(page) }
     }

@@ -95,10 +95,7 @@ impl<'a> AuditService<'a> {
         });
         let view = |(name, placed): (Arc<str>, PlacedHold)| LegalHoldView {
             name,
-            task_name: placed
-                .hold
-                .task
-                .and_then(|task| self.workflow_service().task_name(caller.tenant(), task)),
+            task_name: placed.hold.task.and_then(|task| self.access_service().visible_name(caller, task)),
             placed,
         };
         placed.into_iter().map(view).collect()

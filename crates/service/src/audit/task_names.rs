@@ -57,10 +57,6 @@ pub fn replaced_definition(event: &Event) -> Option<&Sealed> {
     Some(&saved.definition)
 }
 
-fn name_in(definition: &Sealed) -> Option<String> {
-    Some(definition.header().ok()?.name.to_owned())
-}
-
 impl<'a> AuditService<'a> {
     /// Returns the names of tasks in the caller's audit log, which may be deleted.
     ///
@@ -75,17 +71,20 @@ impl<'a> AuditService<'a> {
         let name = may_audit(caller, None)?;
         let Some(tenant) = self.tenant_number(name) else { return Ok(BTreeMap::new()) };
         self.await_applied_history().await?;
+        let reader = caller.clone();
         let read = move |service: &crate::Service| -> Result<BTreeMap<TaskId, TaskNames>, ServiceError> {
             let mut names = BTreeMap::new();
             for task in tasks {
-                names.insert(task, service.audit_service().names_of(tenant, task)?);
+                names.insert(task, service.audit_service().names_of(&reader, tenant, task)?);
             }
             Ok(names)
         };
         self.offload(name, read).await
     }
 
-    fn names_of(self, tenant: TenantId, id: TaskId) -> Result<TaskNames, ServiceError> {
+    fn names_of(self, caller: &Caller, tenant: TenantId, id: TaskId) -> Result<TaskNames, ServiceError> {
+        let name_in =
+            |definition: &Sealed| Some(caller.name_in_log(&definition.header().ok()?.task_name()).to_owned());
         let task = self.deps.machine.read(|replica| replica.task(tenant, id).cloned());
         let current = task.as_ref().and_then(|task| name_in(&task.definition));
         let mut names = TaskNames { periods: Vec::new(), current };

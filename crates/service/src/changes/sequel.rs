@@ -7,6 +7,7 @@ use escapement_documents::tasks::definition_json;
 use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::task::name::TaskName;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 
@@ -22,7 +23,7 @@ pub(super) const STAND_INS_MAX: usize = 100;
 /// A task that may have done the work of another.
 #[derive(Clone)]
 pub(super) struct StandIn {
-    pub(super) name: String,
+    pub(super) name: TaskName,
     /// Whether it replaced a deleted task and has its trigger. Its instants may still differ, as those of intervals do.
     pub(super) has_same_trigger: bool,
     /// Whether it is only a [possible successor](Successors), whose occurrences say nothing about particular instants.
@@ -40,7 +41,7 @@ pub(super) struct Sequel {
 /// What a stand-in has in common with a task. A rename by `--prune` leaves no other link between the two.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Likeness {
-    Name(String),
+    Name(TaskName),
     ActionAndTrigger(String, String),
     /// This and the next count only within the change itself.
     Action(String),
@@ -48,15 +49,15 @@ enum Likeness {
 }
 
 /// The name, the action and the trigger of a definition.
-fn traits_of(definition: &Sealed) -> Result<[String; 3], ServiceError> {
+fn traits_of(definition: &Sealed) -> Result<(TaskName, String, String), ServiceError> {
     let definition = definition.open_definition()?;
     let json = definition_json(&definition);
-    Ok([definition.name, json["action"].to_string(), json["trigger"].to_string()])
+    Ok((definition.name, json["action"].to_string(), json["trigger"].to_string()))
 }
 
 /// The tasks that have each wanted likeness, with their names and triggers.
 #[derive(Default)]
-struct Lookalikes(BTreeMap<Likeness, BTreeMap<TaskId, (String, String)>>);
+struct Lookalikes(BTreeMap<Likeness, BTreeMap<TaskId, (TaskName, String)>>);
 
 impl Lookalikes {
     fn add(
@@ -65,7 +66,7 @@ impl Lookalikes {
         definition: &Sealed,
         is_created_by_change: bool,
     ) -> Result<(), ServiceError> {
-        let [name, action, trigger] = traits_of(definition)?;
+        let (name, action, trigger) = traits_of(definition)?;
         let mut likenesses =
             vec![Likeness::Name(name.clone()), Likeness::ActionAndTrigger(action.clone(), trigger.clone())];
         if is_created_by_change {
@@ -102,7 +103,7 @@ impl ChangeService<'_> {
         let mut lookalikes = Lookalikes::default();
         let mut names = BTreeSet::new();
         for (id, definition) in earlier {
-            let [name, action, trigger] = traits_of(definition)?;
+            let (name, action, trigger) = traits_of(definition)?;
             names.insert(name.clone());
             let mut likenesses = vec![Likeness::Name(name)];
             if change.part(&Subject::Task(*id)).is_some_and(|part| part.action == "deleted") {
@@ -132,7 +133,7 @@ impl ChangeService<'_> {
                 && part.is_none_or(|part| part.action != "deleted")
             {
                 let is_created = matches!(record.event, Event::TaskCreated { .. });
-                if is_created && has_deletions || names.contains(task.definition.header()?.name) {
+                if is_created && has_deletions || names.contains(&task.definition.header()?.task_name()) {
                     lookalikes.add(
                         *id,
                         &task.definition,

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_documents::tasks::definition_json;
 use escapement_domain::change::{Saved, Subject};
 use escapement_domain::identifier::TaskId;
+use escapement_domain::task::name::TaskName;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 
@@ -19,13 +20,13 @@ use crate::error::ServiceError;
 enum Shared {
     /// The action, on the same hosts and with the same parameters.
     Work(String),
-    Name(String),
+    Name(TaskName),
     Action(String),
     Trigger(String),
 }
 
 /// The name and the traits of a definition. The work comes first.
-fn traits_of(definition: &Sealed) -> Result<(String, [Shared; 4]), ServiceError> {
+fn traits_of(definition: &Sealed) -> Result<(TaskName, [Shared; 4]), ServiceError> {
     let definition = definition.open_definition()?;
     let json = definition_json(&definition);
     let traits = [
@@ -45,7 +46,7 @@ pub(super) struct Successors {
     sharing: BTreeMap<Shared, BTreeSet<(Timestamp, TaskId)>>,
     /// The tasks that the change has created, resumed, or given another action or trigger.
     started: BTreeSet<TaskId>,
-    names: BTreeMap<TaskId, String>,
+    names: BTreeMap<TaskId, TaskName>,
 }
 
 impl Successors {
@@ -120,7 +121,7 @@ impl Successors {
         &self,
         task: TaskId,
         is_new: &dyn Fn(Timestamp) -> bool,
-    ) -> BTreeMap<TaskId, String> {
+    ) -> BTreeMap<TaskId, TaskName> {
         let Some(traits) = self.deleted.get(&task) else { return BTreeMap::new() };
         let mut found = Vec::from_iter(self.started.iter().take(STAND_INS_MAX + 1));
         for shared in traits {
@@ -130,7 +131,7 @@ impl Successors {
         }
         found
             .into_iter()
-            .map(|id| (*id, self.names.get(id).cloned().unwrap_or_else(|| id.to_string())))
+            .map(|id| (*id, self.names.get(id).cloned().unwrap_or_else(|| id.to_string().into())))
             .collect()
     }
 }

@@ -67,6 +67,7 @@ type Calendars = BTreeMap<Arc<str>, Arc<Calendar>>;
 
 /// A search, with what it has read from the state at one moment.
 struct Search {
+    caller: Caller,
     tenant: TenantId,
     change: Arc<Change>,
     sequel: Sequel,
@@ -207,7 +208,7 @@ impl Search {
 
     fn examine(&mut self, service: ChangeService<'_>, task: &Affected) -> Result<(), ServiceError> {
         let before = task.definition.open_definition()?;
-        let name = &before.name;
+        let name = &self.caller.name_in_log(&before.name).to_owned();
         let rules = Rules::of(&before);
         let end = self.end(task.id, &rules);
         let lacking = self.lacking(task, &before, end);
@@ -248,7 +249,8 @@ impl Search {
             if stand_in.is_uncertain {
                 let first = other.settled.range(self.change.at.plus(Span(1))..).next().copied();
                 if first.into_iter().chain(due_from).any(|at| at <= end) {
-                    let reason = format!("task `{}` may have replaced it", stand_in.name);
+                    let reason =
+                        format!("task `{}` may have replaced it", self.caller.name_in_log(&stand_in.name));
                     self.drop_unknown(name, &mut instants, end, &reason);
                 }
                 continue;
@@ -259,7 +261,7 @@ impl Search {
                     || due_from.is_some_and(|it| *at >= it)
             };
             if let count @ 1.. = instants.extract_if(.., is_taken).count() {
-                self.findings.notes.push(format!("task `{name}` leaves out the occurrences for which task `{}` seems to have replaced it: {count}", stand_in.name));
+                self.findings.notes.push(format!("task `{name}` leaves out the occurrences for which task `{}` seems to have replaced it: {count}", self.caller.name_in_log(&stand_in.name)));
             }
         }
 
@@ -277,7 +279,7 @@ impl Search {
         if !instants.is_empty() {
             self.findings.suppressed.push(SuppressedOccurrences {
                 task: task.id,
-                name: before.name,
+                name: name.clone(),
                 instants,
                 has_more,
                 is_backfilled: false,
@@ -371,6 +373,7 @@ impl<'a> ChangeService<'a> {
         let mut search = self.deps.machine.read(|replica| {
             let as_of = replica.supports(Capability::StartRules).then(|| replica.head(tenant).sequence);
             Search {
+                caller: caller.clone(),
                 tenant,
                 change: change.clone(),
                 sequel,

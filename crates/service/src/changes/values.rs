@@ -54,7 +54,7 @@ impl ChangeService<'_> {
     #[must_use]
     pub fn name_of(self, caller: &Caller, part: &ChangePart) -> String {
         if let Subject::Exemption(task, target, _) = &part.subject
-            && let Some(task) = self.workflow_service().task_name(caller.tenant(), *task)
+            && let Some(task) = self.access_service().visible_name(caller, *task)
         {
             return format!("{task}/{target}");
         }
@@ -64,9 +64,10 @@ impl ChangeService<'_> {
             .after
             .iter()
             .chain(&part.before)
-            .find_map(|it| Some(it.task()?.definition.header().ok()?.name.to_owned()));
+            .find_map(|it| Some(it.task()?.definition.header().ok()?.task_name()));
         saved
-            .or_else(|| self.workflow_service().task_name(caller.tenant(), id))
+            .map(|name| caller.name_in_log(&name).to_owned())
+            .or_else(|| self.access_service().visible_name(caller, id))
             .unwrap_or_else(|| id.to_string())
     }
 

@@ -75,8 +75,11 @@ impl DateService<'_> {
         for other in dependents.into_iter().filter(|other| !planned.contains_key(other)) {
             let Some(dependent) = find(other) else { continue };
             errors.extend(date_errors(Some(other), &dependent, &find, self.now()).into_iter().map(|error| {
-                let detail =
-                    format!("`{}` depends on the dates of this task, but {}", dependent.name, error.detail);
+                let detail = format!(
+                    "`{}` depends on the dates of this task, but {}",
+                    caller.name_in(&dependent),
+                    error.detail
+                );
                 ValidationError { pointer: "/trigger".into(), detail }
             }));
         }

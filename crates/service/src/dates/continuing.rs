@@ -62,7 +62,7 @@ impl<'a> DateService<'a> {
             if reads_result(dependent.id, &definition, task) {
                 return refused(format!(
                     "`{}` reads the result of this task, and there is none; retry or backfill the occurrence instead",
-                    definition.name
+                    caller.name_in(&definition)
                 ));
             }
         }

@@ -88,7 +88,7 @@ impl<'a> DateService<'a> {
             let task = task.ok_or_else(|| {
                 invalid("/downstream", "a task that you cannot see would run again too".into())
             })?;
-            let name = task.definition.open_definition()?.name;
+            let name = caller.name_in(&task.definition.open_definition()?).to_owned();
             if !entry.is_chained {
                 caller.may_start(Way::Manual, &task)?;
             } else if task.phase() == Phase::Paused
@@ -159,7 +159,8 @@ impl<'a> DateService<'a> {
         if has_own_start && work.at > self.now() {
             let detail = format!(
                 "`{}` is still to run for this date, at {}; `task run --date {date} --replace` runs it now",
-                definition.name, work.at
+                caller.name_in(&definition),
+                work.at
             );
             return Err(invalid("/date", detail));
         }
@@ -167,7 +168,7 @@ impl<'a> DateService<'a> {
             refuse_foreign_secret(caller, &latest)?;
             start.scheduled_at = latest.scheduled_at;
             start.parameters =
-                sealed_values(self.given_values(task, &definition, &latest)?).or(start.parameters);
+                sealed_values(self.given_values(caller, task, &definition, &latest)?).or(start.parameters);
             start.hosts.clone_from(&latest.options().hosts);
             start.role.kind = latest.role().kind;
         }

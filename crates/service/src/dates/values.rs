@@ -77,7 +77,7 @@ impl DateService<'_> {
             return Ok(Some(latest.clone()));
         }
 
-        let name = &definition.name;
+        let name = caller.name_in(definition);
         let takes_values =
             definition.parameters.values().any(|it| it.from.is_none() || it.previous_pointer().is_some());
         let fire = ExecutionId::of(task.id, Occurrence::Scheduled(work.at), work.at);
@@ -105,6 +105,7 @@ impl DateService<'_> {
     /// The values of a run that came neither from a default nor from a predecessor.
     pub(super) fn given_values(
         self,
+        caller: &Caller,
         task: &Task,
         current: &Definition,
         run: &ExecutionRow,
@@ -128,7 +129,7 @@ impl DateService<'_> {
         if let Some(lost) = values.keys().find(|name| !current.parameters.contains_key(*name)) {
             let detail = format!(
                 "`{}` ran for this date with the parameter `{lost}`, which it no longer has; use `task run --date` with `--again`",
-                current.name
+                caller.name_in(current)
             );
             return Err(invalid("/date", detail));
         }

@@ -10,6 +10,7 @@ use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::slots::Slots;
 use escapement_domain::schedule::jitter_of;
 use escapement_domain::task::definition::Overlap;
+use escapement_domain::task::name::HIDDEN_NAME;
 use escapement_domain::task::rules::{Requirement, Rules, Timing};
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::{Plan, Wait, item_label};
@@ -155,11 +156,9 @@ impl<'a> Tracer<'a> {
         };
         let deadline =
             past_deadline.map(|by| format!(" and missed its deadline by {}", by.rough())).unwrap_or_default();
-        let error = row
-            .attempts
-            .last()
-            .and_then(|it| it.error.as_deref()?.lines().next())
-            .filter(|_| row.status.is_failure());
+        let error = row.attempts.last().and_then(|it| it.error.as_ref());
+        let error = error.map(|it| self.service.names_for(self.caller).error(it));
+        let error = error.as_deref().and_then(|it| it.lines().next()).filter(|_| row.status.is_failure());
         let lead = |error: &str| if error.starts_with("it failed") { "" } else { "it failed: " };
         let failure = error.map(|error| format!("; {}{error}", lead(error))).unwrap_or_default();
         Ok(DelayExplanation {
@@ -184,10 +183,8 @@ impl<'a> Tracer<'a> {
     }
 
     pub(super) fn task_name(&self, task: TaskId) -> String {
-        self.service
-            .workflow_service()
-            .task_name(self.caller.tenant(), task)
-            .unwrap_or_else(|| "a deleted task".into())
+        let name = self.task(task).map(|task| self.caller.name_of(task).unwrap_or(HIDDEN_NAME));
+        name.unwrap_or("a deleted task").to_owned()
     }
 
     /// An execution, if it is retained and the caller may read it.
@@ -320,7 +317,8 @@ impl<'a> Tracer<'a> {
                 format!("waited for the previous date of `{}`", self.task_name(task.unwrap_or(row.task)))
             }
         };
-        let present = self.service.execution_service().standing(row.id).and_then(|open| open.waiting_for);
+        let present =
+            self.service.execution_service().standing(self.caller, row.id).and_then(|open| open.waiting_for);
         Some(("wait", present.unwrap_or(past)))
     }
 

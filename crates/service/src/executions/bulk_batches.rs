@@ -164,7 +164,9 @@ impl<'a> ExecutionService<'a> {
         let mut page = scan.await?;
         let logged = self.deps.machine.read(Replica::logged);
         page.items.retain(|row| {
-            was_counted(operation, row, logged) && self.matches_blocked(&operation.filter, row.id)
+            was_counted(operation, row, logged)
+                && self.matches_blocked(&operation.filter, row.id)
+                && self.matches_shown_error(caller, &operation.filter, row)
         });
         Ok(page)
     }

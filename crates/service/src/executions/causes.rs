@@ -19,6 +19,7 @@ use futures::{FutureExt as _, StreamExt as _};
 
 use super::ExecutionService;
 use super::service::LogQuery;
+use crate::access::ScopedNames;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::{ExecutionRow, LineStream};
@@ -122,14 +123,11 @@ pub(crate) fn lacked_inputs(row: &ExecutionRow) -> bool {
 
 /// What went wrong with an execution, or why it did not run.
 #[must_use]
-pub fn error_of(row: &ExecutionRow) -> String {
-    let reason = row.reason.as_ref().map(|reason| reason.explanation());
-    row.error
-        .as_deref()
-        .filter(|error| !error.is_empty())
-        .or(reason.as_deref())
-        .unwrap_or_default()
-        .to_owned()
+pub fn error_of(names: ScopedNames<'_>, row: &ExecutionRow) -> String {
+    match row.error.as_ref().filter(|error| !error.is_empty()) {
+        Some(error) => names.error(error),
+        None => row.reason.as_ref().map(|reason| reason.explanation().into_owned()).unwrap_or_default(),
+    }
 }
 
 /// Lines that differ only in a host's name or in long numbers, such as times and process ids, mean the same.
@@ -202,7 +200,7 @@ impl<'a> ExecutionService<'a> {
         for Failure { step, place, row, is_allowed, .. } in failures {
             let cause = FailureCause {
                 step,
-                error: error_of(&row),
+                error: error_of(self.names_for(caller), &row),
                 output: outputs.next().unwrap_or_default(),
                 rows: vec![row],
                 places: Some(place).into_iter().filter(|place| !place.is_empty()).collect(),
@@ -243,7 +241,7 @@ impl<'a> ExecutionService<'a> {
 
         let outputs = self.last_lines_of(caller, &firsts).await;
         for ((cause, first), output) in repeated.into_iter().zip(firsts).zip(outputs) {
-            let error = error_of(&first);
+            let error = error_of(self.names_for(caller), &first);
             // Without both outputs, only the errors can be compared.
             let lines = output.last().zip(cause.output.last());
             let differs = |one: &str, other: &str| pattern_of(one, &first) != pattern_of(other, &first);

@@ -12,6 +12,7 @@ use escapement_security::Permission;
 
 use super::ExecutionService;
 use super::causes::OutputTail;
+use crate::access::ScopedNames;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::ExecutionRow;
@@ -106,7 +107,7 @@ impl<'a> ExecutionService<'a> {
                 first_at,
                 last_at,
                 buckets,
-                error: example.error_text().into_owned(),
+                error: self.names_for(caller).error(&example.filtered_error()),
                 example,
                 traceback: None,
             });
@@ -114,7 +115,7 @@ impl<'a> ExecutionService<'a> {
 
         let examples: Vec<_> = groups.iter().map(|group| group.example.clone()).collect();
         for (group, tail) in groups.iter_mut().zip(self.tails_of_failures(caller, &examples).await?) {
-            group.pattern = pattern_with_line(&group.example, &tail);
+            group.pattern = pattern_with_line(self.names_for(caller), &group.example, &tail);
             group.traceback = (!tail.lines.is_empty()).then(|| tail.lines.join("\n"));
         }
 
@@ -136,7 +137,7 @@ impl<'a> ExecutionService<'a> {
         if row.line_of_cause().is_some() {
             tail = self.tails_of_failures(caller, std::slice::from_ref(row)).await?.pop();
         }
-        Ok(pattern_with_line(row, &tail.unwrap_or_default()))
+        Ok(pattern_with_line(self.names_for(caller), row, &tail.unwrap_or_default()))
     }
 
     /// Reads the end of the output of each failed execution, and records those reads.
@@ -164,8 +165,8 @@ impl<'a> ExecutionService<'a> {
 }
 
 /// The row has only the digest of the line, so a caller gets the text only from output that it may read.
-fn pattern_with_line(row: &ExecutionRow, tail: &OutputTail) -> String {
-    let pattern = pattern_of(&row.error_text());
+fn pattern_with_line(names: ScopedNames<'_>, row: &ExecutionRow, tail: &OutputTail) -> String {
+    let pattern = pattern_of(&names.error(&row.filtered_error()));
     match row.line_of_cause() {
         Some(line) if tail.error_line.digest() == Some(line) => {
             format!("{pattern}: {}", tail.error_line.pattern())

@@ -29,9 +29,9 @@ struct GivenFiles {
     tenant: TenantId,
     /// The value of each, by its parameter.
     values: Vec<(String, Json)>,
-    /// Its task and those of its callers. Any other task's upload is not for it to read.
-    tasks: Vec<TaskId>,
-    /// The tasks that those run after. It may read the artifacts of no others.
+    /// The files with which its outermost caller, or else it, was started. A call can pass any JSON, which no start has checked.
+    uploads: Vec<Upload>,
+    /// The tasks that its task and those of its callers run after. It may read the artifacts of no others.
     predecessors: Vec<TaskId>,
     /// The steps whose calls have led to it, from the nearest.
     calling_steps: Vec<ExecutionId>,
@@ -59,11 +59,17 @@ impl GivenFiles {
             inner = step;
         }
 
+        let started = whole_of(inner);
+        let declared = started.definition.open_definition().ok()?.parameters;
+        let given = by_name(started.binding.as_ref().and_then(|binding| binding.parameters.as_ref()));
+        let uploads = ParameterKind::File.names(&declared).filter_map(|name| Upload::of(given.get(name)?));
+        let uploads = uploads.filter(|upload| upload.task == started.task).collect();
+
         let triggers = levels.iter().filter_map(|level| whole_of(level).rules.after.as_ref());
         Some(Self {
             tenant: attempt.tenant,
             values,
-            tasks: levels.iter().map(|level| level.task).collect(),
+            uploads,
             predecessors: triggers.flat_map(|after| &after.tasks).copied().collect(),
             calling_steps: levels[1..].iter().map(|step| step.id).collect(),
         })
@@ -104,7 +110,7 @@ impl InputFinder<'_> {
         given: &GivenFiles,
         value: &Json,
     ) -> Result<Result<ArtifactView, String>, ServiceError> {
-        if let Some(upload) = Upload::of(value).filter(|upload| given.tasks.contains(&upload.task)) {
+        if let Some(upload) = Upload::of(value).filter(|upload| given.uploads.contains(upload)) {
             let node = self.service.gateway.dependencies()?.node;
             let file = Artifact::new("file", upload.bytes, upload.sha256);
             return Ok(Ok(
@@ -112,7 +118,10 @@ impl InputFinder<'_> {
             ));
         }
         let Some(path) = passed_artifact(value) else {
-            return Ok(Err("it was uploaded for another task".into()));
+            return Ok(Err(
+                "it was not uploaded for this run; a call can pass on only a parameter of `type: file`"
+                    .into(),
+            ));
         };
 
         if let Some(keeper) = keeping_execution(value) {

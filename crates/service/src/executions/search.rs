@@ -17,7 +17,7 @@ use super::ExecutionService;
 use crate::Service;
 use crate::caller::Caller;
 use crate::error::ServiceError;
-use crate::read_models::ExecutionPage;
+use crate::read_models::{ExecutionPage, ExecutionRow};
 
 /// The executions that one step examines. A search whose client has left ends after its step.
 const STEP_MAX: usize = 16_384;
@@ -162,7 +162,18 @@ impl<'a> ExecutionService<'a> {
     pub fn matches_blocked(self, filter: &ExecutionFilter, id: ExecutionId) -> bool {
         let Some(wants_blocked) = filter.is_blocked else { return true };
         let status = self.deps.machine.read(|replica| replica.execution(id).map(|open| open.status()));
-        status != Some(Status::Running) || self.task_service().wait_reason(id).is_some() == wants_blocked
+        status != Some(Status::Running) || self.task_service().has_wait_reason(id) == wants_blocked
+    }
+
+    /// Whether an error that matches a filter still does without the names of hidden tasks. Otherwise a search could
+    /// spell them out.
+    pub(super) fn matches_shown_error(
+        self,
+        caller: &Caller,
+        filter: &ExecutionFilter,
+        row: &ExecutionRow,
+    ) -> bool {
+        filter.error.is_none() || filter.matches_error(&self.names_for(caller).error(&row.filtered_error()))
     }
 
     async fn search_step(
@@ -179,7 +190,14 @@ impl<'a> ExecutionService<'a> {
         let search = move |service: &Service| {
             let reaches = |task| service.access_service().reaches_task(&reader, task);
             service.deps.read_models.search(tenant, &filter, step, &reaches).map(|mut matches| {
-                matches.found.retain(|(id, _)| service.execution_service().matches_blocked(&filter, *id));
+                let executions = service.execution_service();
+                matches.found.retain(|(id, _)| executions.matches_blocked(&filter, *id));
+                if filter.error.is_some() && reader.is_limited() {
+                    matches.found.retain(|(id, _)| {
+                        let row = executions.find_execution(&reader, *id);
+                        row.is_ok_and(|row| executions.matches_shown_error(&reader, &filter, &row))
+                    });
+                }
                 matches
             })
         };

@@ -131,12 +131,12 @@ impl<'a> ExecutionService<'a> {
 
     /// Returns the live state of an execution; `None` if it has ended.
     #[must_use]
-    pub fn standing(self, id: ExecutionId) -> Option<OpenExecutionState> {
+    pub fn standing(self, caller: &Caller, id: ExecutionId) -> Option<OpenExecutionState> {
         self.deps.machine.read(|replica| {
             let open = replica.execution(id)?;
             Some(OpenExecutionState {
                 priority: open.priority,
-                waiting_for: waiting_for(open, replica),
+                waiting_for: waiting_for(caller, open, replica),
                 is_workflow: open.rules.is_workflow() && !id.is_step(),
             })
         })

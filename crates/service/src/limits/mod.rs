@@ -9,6 +9,8 @@ pub mod pools;
 pub(crate) mod queues;
 pub mod quota_input;
 pub(crate) mod quotas;
+#[doc(hidden)]
+pub mod reservations;
 
 crate::feature::feature_service! {
     /// Pools, concurrency limits, circuit breakers, queues and quotas.

@@ -1,5 +1,6 @@
 //! Validates quotas.
 
+use escapement_documents::tasks::storage_size;
 use escapement_domain::quota::Quota;
 use escapement_domain::replica::CLUSTER_TENANT;
 use escapement_formats::json::{Node, ValidationError, ValidationErrors, read, request_body};
@@ -20,8 +21,9 @@ request_body! {
         #[schema(minimum = 1, example = 5000)]
         open_executions: Option<u32> = optional(read::integer(1..=u32::MAX)),
         /// Maximum size of the tenant's events on a node's disk, in bytes. Beyond it, tasks cannot be created
-        /// or changed and events cannot be published. An uploaded file must fit beside them and the earlier uploads.
-        stored_bytes: Option<u64> = optional(read::integer(0..=u64::MAX >> 11)),
+        /// or changed and events cannot be published. An uploaded file must fit beside them and the other uploads.
+        /// A request may have a size such as `10GiB`.
+        stored_bytes: Option<u64> = optional(storage_size),
     }
     check |_, errors| check_bounded(&Quota { tasks, fires_per_minute, open_executions, stored_bytes }, errors)
 }

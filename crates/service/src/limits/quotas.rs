@@ -10,7 +10,7 @@ use escapement_domain::command::Request;
 use escapement_domain::hook::HookRequest;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::quota::{Quota, QuotaRequest};
-use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::replica::CLUSTER_TENANT;
 use escapement_domain::shard::original_of;
 use escapement_domain::timer::TimerRequest;
 use escapement_formats::json::ValidationError;
@@ -33,7 +33,7 @@ pub struct QuotaView {
     pub fires_this_minute: Option<u32>,
     /// Its open executions.
     pub open_executions: u64,
-    /// Bytes of its events on the disk of this node.
+    /// Bytes of its events and uploaded files on the disk of this node.
     pub stored_bytes: u64,
 }
 
@@ -54,7 +54,7 @@ impl<'a> LimitService<'a> {
         let request = QuotaRequest { tenant: tenant.into(), quota, since: Since };
         self.execute(caller, Intent::Shared(Request::Quota(request))).await?;
         let number = self.tenant_number(tenant).ok_or(ServiceError::Behind)?;
-        Ok(self.deps.machine.read(|replica| self.quota_view(replica, number, tenant.into())))
+        self.quota_view(number, tenant.into()).await
     }
 
     /// Lists quotas by tenant. Cluster administrators see all tenants; others see their own, if it has a
@@ -69,7 +69,7 @@ impl<'a> LimitService<'a> {
             caller.may(Permission::Read)?;
         }
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| {
+        let tenants: Vec<_> = self.deps.machine.read(|replica| {
             let known = (0..).map(TenantId).zip(replica.tenants());
             let is_visible = |(number, name): (TenantId, &str)| {
                 let is_own = name == caller.tenant() && replica.quota(number) != Quota::default();
@@ -77,20 +77,29 @@ impl<'a> LimitService<'a> {
                 is_tenant && !replica.is_gone(number) && (all || is_own)
             };
             let visible = known.filter(|(number, tenant)| is_visible((*number, &tenant.name)));
-            visible.map(|(number, tenant)| self.quota_view(replica, number, tenant.name.clone())).collect()
-        }))
+            visible.map(|(number, tenant)| (number, tenant.name.clone())).collect()
+        });
+
+        let mut views = Vec::new();
+        for (number, name) in tenants {
+            views.push(self.quota_view(number, name).await?);
+        }
+        Ok(views)
     }
 
-    fn quota_view(self, replica: &Replica, number: TenantId, tenant: Arc<str>) -> QuotaView {
-        let used = replica.used(number);
-        QuotaView {
-            tenant,
-            quota: replica.quota(number),
-            tasks: used.tasks,
-            fires_this_minute: replica.queue().begun_in_minute(number, self.now()),
-            open_executions: used.open_executions,
-            stored_bytes: self.deps.read_models.stored_bytes(number),
-        }
+    async fn quota_view(self, number: TenantId, tenant: Arc<str>) -> Result<QuotaView, ServiceError> {
+        let uploaded_bytes: u64 = self.stored_uploads(number).await?.values().sum();
+        Ok(self.deps.machine.read(|replica| {
+            let used = replica.used(number);
+            QuotaView {
+                tenant,
+                quota: replica.quota(number),
+                tasks: used.tasks,
+                fires_this_minute: replica.queue().begun_in_minute(number, self.now()),
+                open_executions: used.open_executions,
+                stored_bytes: self.deps.read_models.stored_bytes(number) + uploaded_bytes,
+            }
+        }))
     }
 
     /// Rejects requests that add events once the tenant has reached its storage quota on this node. Scheduled
@@ -114,32 +123,22 @@ impl<'a> LimitService<'a> {
             }
             Intent::Backfill { .. } | Intent::OfTask(..) => false,
         };
-        if adds { self.check_stored_bytes(caller, 1, 0) } else { Ok(()) }
+        if adds { self.check_stored_bytes(caller) } else { Ok(()) }
     }
 
-    /// Rejects `added` bytes that do not fit into the tenant's quota beside its events and its `uploaded` files.
-    pub(crate) fn check_stored_bytes(
-        self,
-        caller: &Caller,
-        added: u64,
-        uploaded: u64,
-    ) -> Result<(), ServiceError> {
+    /// Counts only events: nobody can delete an upload, so uploads must not keep a tenant from changing its tasks.
+    fn check_stored_bytes(self, caller: &Caller) -> Result<(), ServiceError> {
         let bounded = self.deps.machine.read(|replica| {
             let tenant = replica.tenant_number(caller.tenant())?;
             Some((tenant, replica.quota(tenant).stored_bytes?))
         });
         let Some((tenant, most)) = bounded else { return Ok(()) };
         let used = self.deps.read_models.stored_bytes(tenant);
-        if used + uploaded + added <= most {
+        if used < most {
             return Ok(());
         }
-        let files = match uploaded + added {
-            ..=1 => String::new(),
-            bytes => format!(", and its uploaded files would use {bytes}"),
-        };
-        let detail = format!(
-            "the tenant's quota is reached: its events use {used} of {most} bytes (stored_bytes){files}"
-        );
+        let detail =
+            format!("the tenant's quota is reached: its events use {used} of {most} bytes (stored_bytes)");
         Err(ServiceError::Invalid { faults: vec![ValidationError { pointer: String::new(), detail }] })
     }
 }

@@ -63,7 +63,9 @@ impl<'a> MonitorService<'a> {
                 let Some(task) = replica.task(tenant, id).filter(|task| caller.reaches(task)) else {
                     continue;
                 };
-                if search.is_empty() || task.definition.header()?.name.to_lowercase().contains(&search) {
+                if search.is_empty()
+                    || task.definition.header()?.name_passes(|name| name.to_lowercase().contains(&search))
+                {
                     found.push((monitor.state, task, monitor));
                 }
             }
@@ -72,7 +74,7 @@ impl<'a> MonitorService<'a> {
             overview.counts = BY_URGENCY.map(|state| (state, in_state(state).count())).into();
             let states = BY_URGENCY.into_iter().filter(|state| query.state.is_none_or(|only| only == *state));
             for (_, task, monitor) in states.flat_map(in_state).skip(query.start).take(query.limit) {
-                overview.items.push(MonitorView::of(replica, task, monitor)?);
+                overview.items.push(MonitorView::of(caller, replica, task, monitor)?);
             }
             Ok(overview)
         })

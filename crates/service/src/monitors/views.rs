@@ -30,13 +30,18 @@ pub struct MonitorView {
 }
 
 impl MonitorView {
-    pub(super) fn of(replica: &Replica, task: &Task, monitor: &Arc<Monitor>) -> Result<Self, ServiceError> {
+    pub(super) fn of(
+        caller: &Caller,
+        replica: &Replica,
+        task: &Task,
+        monitor: &Arc<Monitor>,
+    ) -> Result<Self, ServiceError> {
         let expected_at = match monitor.expectation {
             Some(ping) => Some(ping.at),
             None if monitor.settings.period.is_some() => None,
             None => Fires::of(task, replica.calendars().named_by(task))?.next(),
         };
-        let name = task.definition.header()?.name.to_owned();
+        let name = caller.name_by_id(replica, task.tenant, task.id);
         Ok(Self { task: task.id, name, monitor: monitor.clone(), expected_at })
     }
 }
@@ -76,7 +81,7 @@ impl<'a> MonitorService<'a> {
         let task = self.task_service().require_task(caller, id).await?;
         self.deps.machine.read(|replica| {
             let monitor = replica.monitors().get(task.tenant, id);
-            monitor.map(|monitor| MonitorView::of(replica, &task, monitor)).transpose()
+            monitor.map(|monitor| MonitorView::of(caller, replica, &task, monitor)).transpose()
         })
     }
 
@@ -102,7 +107,10 @@ impl<'a> MonitorService<'a> {
             let visible = matching
                 .filter_map(|(id, monitor)| Some((replica.task(tenant, id)?, monitor)))
                 .filter(|(task, _)| caller.reaches(task));
-            visible.take(limit).map(|(task, monitor)| MonitorView::of(replica, task, monitor)).collect()
+            visible
+                .take(limit)
+                .map(|(task, monitor)| MonitorView::of(caller, replica, task, monitor))
+                .collect()
         })
     }
 }

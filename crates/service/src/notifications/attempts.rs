@@ -5,7 +5,7 @@ use escapement_domain::limits::EVENT_PAYLOAD_BYTES_MAX;
 use escapement_formats::json;
 use serde_json::json;
 
-use super::{Channel, DeliveryFailure, DeliveryWarning, Message, NotificationService, Retry};
+use super::{Channel, DeliveryFailure, Message, NotificationService, Retry};
 use crate::caller::{Caller, fingerprint};
 use crate::error::ServiceError;
 use crate::workflows::publication_input::Publication;
@@ -22,15 +22,13 @@ impl NotificationService<'_> {
         caller: &Caller,
         channel: Channel,
         message: Message,
-    ) -> Result<Option<DeliveryWarning>, DeliveryFailure> {
+    ) -> Result<(), DeliveryFailure> {
         let delivered = match channel {
             Channel::Event { event } => self.publish_message(caller, event, message).await,
             Channel::Queue { queue } => self.queue_message(caller, &queue, message).await,
             channel => return self.deps.messenger.attempt(channel, message).await,
         };
-        delivered
-            .map(|()| None)
-            .map_err(|error| DeliveryFailure { error: error.to_string(), retry: Retry::WithBackoff })
+        delivered.map_err(|error| DeliveryFailure { error: error.to_string(), retry: Retry::WithBackoff })
     }
 
     /// Publishes a message as an event. Idempotent.

@@ -256,7 +256,7 @@ impl NotificationService<'_> {
         if let Some(task) = subject.task
             && let Ok(view) = self.task_service().task(caller, task).await
         {
-            subject.name = view.definition.name;
+            subject.name = view.name;
             subject.labels = view.definition.labels;
             subject.next_fire_at = view.next_fire_at;
         }

@@ -233,7 +233,7 @@ impl<'a> NotificationService<'a> {
         let changed = || temporary("the notification was changed".into());
         let stored = self.stored_notification(caller.tenant(), name).ok_or_else(changed)?;
         let routing = self.decrypt_channels(caller.tenant(), name, &stored).map_err(temporary)?;
-        self.attempt(caller, routing.channel_of(destination).ok_or_else(changed)?, message).await.map(drop)
+        self.attempt(caller, routing.channel_of(destination).ok_or_else(changed)?, message).await
     }
 
     /// Waits until `check` finds something in the state.

@@ -152,11 +152,15 @@ impl<'a> NotificationService<'a> {
         self.submit_notification_request(caller, request).await.map(drop)
     }
 
-    /// The open incidents, oldest first.
-    pub(super) fn incident_views(self, tenant: &str, tracker: &Tracker) -> Vec<IncidentView> {
+    /// The open incidents, oldest first. `name_of` gives the current name of a task.
+    pub(super) fn incident_views(
+        self,
+        tracker: &Tracker,
+        name_of: &dyn Fn(TaskId) -> Option<String>,
+    ) -> Vec<IncidentView> {
         let now = self.now();
         let view = |(subject, open): (&Subject, &Incident)| {
-            let name = subject.task.and_then(|task| self.workflow_service().task_name(tenant, task));
+            let name = subject.task.and_then(name_of);
             let acknowledged =
                 open.acknowledged.as_ref().filter(|one| one.until.is_none_or(|until| until > now));
             IncidentView {

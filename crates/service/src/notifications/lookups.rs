@@ -7,7 +7,7 @@ impl NotificationService<'_> {
     #[must_use]
     pub fn linked_incident(self, link: &ProblemLink) -> Option<IncidentView> {
         let tracker = self.tracker(&link.tenant, &link.notification)?;
-        let mut incidents = self.incident_views(&link.tenant, &tracker).into_iter();
+        let mut incidents = self.incident_views(&tracker, &|_| None).into_iter();
         incidents.find(|incident| incident.task == Some(link.task) && incident.since == link.since)
     }
 }

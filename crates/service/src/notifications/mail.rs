@@ -5,7 +5,7 @@ use lettre::message::{Attachment, Mailbox, MessageBuilder, MultiPart, SinglePart
 use lettre::transport::smtp::client::Certificate;
 
 use super::message::{Message, sha256_hex};
-use super::sending::{DeliveryFailure, DeliveryWarning};
+use super::sending::DeliveryFailure;
 use super::smtp::SmtpClient;
 
 /// The largest text and the largest attachment. Encoded, they stay below the 10 MB that servers commonly
@@ -61,11 +61,7 @@ impl MailServer {
     }
 
     /// Sends one mail to the recipients that the server accepts. Fails if it refuses any of them.
-    pub(super) async fn send(
-        &self,
-        to: &[String],
-        message: &Message,
-    ) -> Result<Option<DeliveryWarning>, DeliveryFailure> {
+    pub(super) async fn send(&self, to: &[String], message: &Message) -> Result<(), DeliveryFailure> {
         let parse = |address: &String| {
             address.parse().map_err(|error| DeliveryFailure::permanent(format!("{address}: {error}")))
         };

@@ -181,6 +181,7 @@ fn call(url: String, headers: BTreeMap<String, String>, body: String) -> Action 
     let completion = Completion::Response;
     Action::Http(HttpAction {
         junit: false,
+        secrets_in_artifacts: Vec::new(),
         method: "POST".into(),
         url,
         headers,

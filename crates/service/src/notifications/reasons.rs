@@ -117,6 +117,9 @@ fn rounded_duration(word: &str) -> Option<String> {
     })
 }
 
+/// The API keys that one message names.
+const KEYS_NAMED_MAX: usize = 10;
+
 fn security_reason(event: &SecurityEvent, actor: &str) -> String {
     let what = match event {
         SecurityEvent::Noted { activity, .. } => return activity_reason(activity),
@@ -124,7 +127,16 @@ fn security_reason(event: &SecurityEvent, actor: &str) -> String {
             format!("user {subject}")
         }
         SecurityEvent::ApiKeyCreated { key, .. } => format!("API key {}", key.name),
-        SecurityEvent::ApiKeyRevoked { name, .. } => format!("API key {name}"),
+        SecurityEvent::ApiKeyRevoked { name, .. } | SecurityEvent::ApiKeyRotated { name, .. } => {
+            format!("API key {name}")
+        }
+        SecurityEvent::ApiKeysSuspended { cause, .. } => match cause.user() {
+            Some(subject) => format!("the API keys of {subject}"),
+            None => return "the restored API keys wait for `escapement token confirm`".into(),
+        },
+        SecurityEvent::ApiKeysConfirmed { names, .. } => {
+            format!("API keys {}", crate::listing::listed(names.iter(), KEYS_NAMED_MAX))
+        }
         SecurityEvent::ApiKeyUsed { name, .. } => return format!("API key {name}"),
         SecurityEvent::AccessGranted { name, .. } | SecurityEvent::AccessRevoked { name, .. } => {
             format!("grant {name}")

@@ -51,7 +51,7 @@ pub fn notifiable_events() -> impl Iterator<Item = &'static str> {
 }
 
 /// The [`notifiable_events`] of release 0.3.0. It cannot grow, because its length is part of its type.
-pub const EVENTS: [&str; 85] = [
+pub const EVENTS: [&str; 88] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
@@ -102,7 +102,10 @@ pub const EVENTS: [&str; 85] = [
     "SecretDeleted",
     "ApiKeyCreated",
     "ApiKeyRevoked",
+    "ApiKeyRotated",
     "ApiKeyUsed",
+    "ApiKeysSuspended",
+    "ApiKeysConfirmed",
     "EventPublished",
     "ClockCorrected",
     "LegalHoldPlaced",
@@ -231,7 +234,7 @@ impl TaskScope {
             return true;
         }
         let Ok(heading) = task.definition.header() else { return false };
-        (self.names.is_empty() || self.names.iter().any(|name| name == heading.name))
+        (self.names.is_empty() || heading.name_passes(|own| self.names.iter().any(|name| name == own)))
             && (self.kinds.is_empty() || self.kinds.contains(&heading.kind))
     }
 }

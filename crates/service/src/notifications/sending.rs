@@ -65,39 +65,15 @@ pub enum Retry {
     After(Duration),
 }
 
-/// A problem with a delivery that succeeded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DeliveryWarning {
-    /// The mail server did not offer STARTTLS, and a password was sent to it.
-    #[error(
-        "the mail server does not offer STARTTLS, so the password is sent in clear text. Enable TLS on the server, or set \
-         `?tls=required` in email.server to refuse this or `?tls=off` to accept it"
-    )]
-    PasswordInClearText,
-}
-
 /// Delivers messages to people and programs.
 pub trait Messenger: Send + Sync + 'static {
     /// Sends a message through one channel, and returns once it is accepted.
     fn send(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryError>>;
 
-    /// As [`Messenger::send`], and returns the warning about the delivery, if there is one.
-    fn send_with_warning(
-        &self,
-        channel: Channel,
-        message: Message,
-    ) -> BoxFuture<'static, Result<Option<DeliveryWarning>, DeliveryError>> {
-        self.send(channel, message).map_ok(|()| None).boxed()
-    }
-
-    /// As [`Messenger::send_with_warning`], and says whether a failed attempt may be retried.
-    fn attempt(
-        &self,
-        channel: Channel,
-        message: Message,
-    ) -> BoxFuture<'static, Result<Option<DeliveryWarning>, DeliveryFailure>> {
+    /// As [`Messenger::send`], and says whether a failed attempt may be retried.
+    fn attempt(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryFailure>> {
         let temporary = |DeliveryError(error)| DeliveryFailure { error, retry: Retry::WithBackoff };
-        self.send_with_warning(channel, message).map_err(temporary).boxed()
+        self.send(channel, message).map_err(temporary).boxed()
     }
 
     /// Whether it has what it needs to send mail.
@@ -169,11 +145,7 @@ impl Sender {
         self.0.mail.set(mail);
     }
 
-    async fn deliver(
-        &self,
-        channel: Channel,
-        message: &Message,
-    ) -> Result<Option<DeliveryWarning>, DeliveryFailure> {
+    async fn deliver(&self, channel: Channel, message: &Message) -> Result<(), DeliveryFailure> {
         let secrets = &self.0.secrets;
         let open =
             |text: &str| with_secrets(&message.tenant, secrets, text).map_err(DeliveryFailure::temporary);
@@ -214,7 +186,7 @@ impl Sender {
                 ));
             }
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Sends PagerDuty events in order. A refused event does not hold back the others. A temporary failure
@@ -269,22 +241,10 @@ impl Messenger for Sender {
     }
 
     fn send(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryError>> {
-        self.send_with_warning(channel, message).map_ok(drop).boxed()
-    }
-
-    fn send_with_warning(
-        &self,
-        channel: Channel,
-        message: Message,
-    ) -> BoxFuture<'static, Result<Option<DeliveryWarning>, DeliveryError>> {
         self.attempt(channel, message).map_err(|failure| DeliveryError(failure.error)).boxed()
     }
 
-    fn attempt(
-        &self,
-        channel: Channel,
-        message: Message,
-    ) -> BoxFuture<'static, Result<Option<DeliveryWarning>, DeliveryFailure>> {
+    fn attempt(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryFailure>> {
         let sender = self.clone();
         let message = message.with_links(&self.0.site, self.0.links.as_ref());
         async move { sender.deliver(channel, &message).await }.boxed()

@@ -384,7 +384,7 @@ impl<'a> NotificationService<'a> {
         };
         let notifier = notifier(caller.tenant(), caller.correlation_id.clone());
         let delivered = self.attempt(&notifier, routing.channel, message).await;
-        delivered.map(drop).map_err(|failure| ServiceError::NotTaken { reason: failure.error })
+        delivered.map_err(|failure| ServiceError::NotTaken { reason: failure.error })
     }
 
     pub(super) async fn require_notification(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
@@ -429,8 +429,10 @@ impl<'a> NotificationService<'a> {
         let now = self.now();
         let decrypted = self.decrypt_channels(caller.tenant(), name, &stored);
         let tracker = self.tracker(caller.tenant(), name);
-        let incidents =
-            tracker.as_ref().map(|one| self.incident_views(caller.tenant(), one)).unwrap_or_default();
+        let incidents = tracker
+            .as_ref()
+            .map(|one| self.incident_views(one, &|task| self.access_service().visible_name(caller, task)))
+            .unwrap_or_default();
         let destinations =
             tracker.as_ref().map(|one| destination_views(one, decrypted.as_ref().ok())).unwrap_or_default();
         let in_quiet_hours = tracker.as_ref().and_then(|_| {
@@ -455,7 +457,7 @@ impl<'a> NotificationService<'a> {
         let holds = |(until, _): &(Option<Timestamp>, Arc<str>)| until.is_none_or(|until| until > now);
         let problem = |(task, problem): (&TaskId, &FailureStreak)| ProblemView {
             task: *task,
-            name: self.workflow_service().task_name(caller.tenant(), *task),
+            name: self.access_service().visible_name(caller, *task),
             problem: *problem,
             acknowledged: stored.acknowledged.get(task).filter(|found| holds(found)).cloned(),
         };

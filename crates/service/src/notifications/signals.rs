@@ -502,7 +502,7 @@ impl<'a> Translator<'a> {
     }
 
     fn task_name(&self, task: TaskId) -> Option<Arc<str>> {
-        self.service.workflow_service().task_name(self.caller.tenant(), task).map(Into::into)
+        self.service.access_service().visible_name(self.caller, task).map(Into::into)
     }
 
     fn detail(&self, record: &Record) -> Detail {

@@ -1,9 +1,10 @@
 //! The SMTP session with the configured mail server, and its use of TLS.
 //!
-//! lettre's transport does not report whether it used STARTTLS, has no timeout for a command, and gives up at
-//! the first refused recipient, so this module drives lettre's connection itself.
+//! lettre's transport has no timeout for a command, and gives up at the first refused recipient, so this module
+//! drives lettre's connection itself.
 //!
-//! Invariant: after a failed TLS handshake nothing is sent, and the session is not repeated without TLS.
+//! Invariants: a password is sent only over TLS, unless the URL turns TLS off. After a failed TLS handshake nothing
+//! is sent, and the session is not repeated without TLS.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use lettre::transport::smtp::{Error, SMTP_PORT, SUBMISSION_PORT, SUBMISSIONS_POR
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use super::sending::{DeliveryFailure, DeliveryWarning, Retry};
+use super::sending::{DeliveryFailure, Retry};
 
 /// How long connecting to one address of the server may take. Leaves time to try a second address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,12 +71,14 @@ impl SmtpClient {
         let password = password.or_else(|| url.password().map(decoded));
         let credentials = password.map(|password| Credentials::new(decoded(url.username()), password));
         let option = url.query_pairs().find(|(name, _)| name == "tls").map(|(_, value)| value);
+        // Anyone on the network can remove the offer of STARTTLS, so a password must not depend on it.
+        let preferred = if credentials.is_some() { Encryption::Required } else { Encryption::Opportunistic };
         let (encryption, default_port, verifies) = match (url.scheme(), option.as_deref()) {
             ("smtps", option) => (Encryption::Implicit, SUBMISSIONS_PORT, option != Some("unverified")),
             // Local relays commonly offer STARTTLS with a self-signed certificate. Without a password to
             // protect, unverified encryption is better than none (RFC 7435).
-            ("smtp", None) => (Encryption::Opportunistic, SMTP_PORT, credentials.is_some()),
-            ("smtp", Some("opportunistic")) => (Encryption::Opportunistic, SUBMISSION_PORT, true),
+            ("smtp", None) => (preferred, SMTP_PORT, credentials.is_some()),
+            ("smtp", Some("opportunistic")) => (preferred, SUBMISSION_PORT, true),
             ("smtp", Some("required")) => (Encryption::Required, SUBMISSION_PORT, true),
             // The options that relax a plain `smtp://` URL must not change its port.
             ("smtp", Some("unverified")) => (Encryption::Required, SMTP_PORT, false),
@@ -104,9 +107,11 @@ impl SmtpClient {
         from: &Address,
         to: Vec<Mailbox>,
         compose: impl FnOnce(Vec<Mailbox>) -> Result<Vec<u8>, DeliveryFailure>,
-    ) -> Result<Option<DeliveryWarning>, DeliveryFailure> {
+    ) -> Result<(), DeliveryFailure> {
         let mut connection = self.connect().await?;
-        let warning = self.authenticate(&mut connection).await?;
+        if let Some(credentials) = &self.credentials {
+            step("AUTH", connection.auth(DEFAULT_MECHANISMS, credentials)).await?;
+        }
         let Recipients { accepted, refused } = send_envelope(&mut connection, from, to).await?;
         let has_recipients = !accepted.is_empty();
         if has_recipients {
@@ -119,7 +124,7 @@ impl SmtpClient {
         // The outcome is known, so a failed `QUIT` must not change it.
         let _ = tokio::time::timeout(QUIT_TIMEOUT, connection.abort()).await;
         if refused.is_empty() {
-            return Ok(warning);
+            return Ok(());
         }
         let is_permanent = refused.iter().all(|refusal| refusal.retry == Retry::Never);
         let reasons = refused.into_iter().map(|refusal| refusal.error).collect::<Vec<_>>().join("; ");
@@ -146,7 +151,8 @@ impl SmtpClient {
             Encryption::Opportunistic => connection.can_starttls(),
             Encryption::Required if connection.can_starttls() => true,
             Encryption::Required => {
-                let error = "the mail server does not offer STARTTLS, which email.server requires";
+                let error = "the mail server does not offer STARTTLS, so nothing was sent. Enable TLS on the server, or set \
+                             `?tls=off` in email.server to send the mail and any password in clear text";
                 return Err(DeliveryFailure::temporary(error));
             }
         };
@@ -160,21 +166,6 @@ impl SmtpClient {
             within(STEP_TIMEOUT, "STARTTLS", handshake).await?.map_err(failed)?;
         }
         Ok(connection)
-    }
-
-    async fn authenticate(
-        &self,
-        connection: &mut AsyncSmtpConnection,
-    ) -> Result<Option<DeliveryWarning>, DeliveryFailure> {
-        let Some(credentials) = &self.credentials else { return Ok(None) };
-        let is_exposed = !connection.is_encrypted() && self.encryption != Encryption::Off;
-        let warning = is_exposed.then_some(DeliveryWarning::PasswordInClearText);
-        // Logged first: the password is exposed even if the server rejects it.
-        if let Some(warning) = warning {
-            tracing::warn!(server = self.host, "{warning}");
-        }
-        step("AUTH", connection.auth(DEFAULT_MECHANISMS, credentials)).await?;
-        Ok(warning)
     }
 }
 
@@ -258,6 +249,9 @@ mod tests {
             ("smtp://mail.example?tls=unverified", 25, Encryption::Required),
             ("smtp://mail.example?tls=opportunistic", 587, Encryption::Opportunistic),
             ("smtp://mail.example?tls=required", 587, Encryption::Required),
+            ("smtp://ann:pw@mail.example", 25, Encryption::Required),
+            ("smtp://ann:pw@mail.example?tls=opportunistic", 587, Encryption::Required),
+            ("smtp://ann:pw@mail.example?tls=off", 25, Encryption::Off),
             ("smtps://mail.example?tls=off", 465, Encryption::Implicit),
         ] {
             let client = SmtpClient::new(url, None, Vec::new()).expect(url);

@@ -7,7 +7,7 @@ use futures::future::join_all;
 
 use super::message::TEST_TITLE;
 use super::service::{no_such, notifier};
-use super::{Channel, DeliveryWarning, Message, NotificationService, Phase, Subject};
+use super::{Channel, Message, NotificationService, Phase, Subject};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
@@ -16,7 +16,7 @@ struct TestResult {
     destination: Destination,
     /// Names the destination as `notification show` does.
     label: String,
-    outcome: Result<Option<DeliveryWarning>, String>,
+    outcome: Result<(), String>,
 }
 
 impl<'a> NotificationService<'a> {
@@ -26,19 +26,6 @@ impl<'a> NotificationService<'a> {
     /// [`ServiceError::NotTaken`], with the result of each destination, if one did not accept the message.
     #[boxed('a)]
     pub async fn test_notification(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
-        self.test_notification_with_warning(caller, name).await.map(drop)
-    }
-
-    /// As [`NotificationService::test_notification`], and returns the warning about the delivery, if there is one.
-    ///
-    /// # Errors
-    /// [`ServiceError::NotTaken`], with the result of each destination, if one did not accept the message.
-    #[boxed('a)]
-    pub async fn test_notification_with_warning(
-        self,
-        caller: &Caller,
-        name: &str,
-    ) -> Result<Option<DeliveryWarning>, ServiceError> {
         caller.may(Permission::ManageNotifications)?;
         self.require_notification(caller, name).await?;
         let (_, routing) = self.find_notification(caller.tenant(), name)?.ok_or_else(|| no_such(name))?;
@@ -112,18 +99,17 @@ impl<'a> NotificationService<'a> {
     }
 }
 
-/// The first warning if every destination accepted the test, and otherwise the result of each.
-fn summarize(results: &[TestResult]) -> Result<Option<DeliveryWarning>, String> {
+/// Fails with the result of each destination, unless all have accepted the test.
+fn summarize(results: &[TestResult]) -> Result<(), String> {
     if let [only] = results {
         return only.outcome.clone();
     }
     let failed = results.iter().filter(|result| result.outcome.is_err()).count();
     if failed == 0 {
-        return Ok(results.iter().find_map(|result| *result.outcome.as_ref().ok()?));
+        return Ok(());
     }
     let describe = |result: &TestResult| match &result.outcome {
-        Ok(None) => format!("{}: accepted", result.label),
-        Ok(Some(warning)) => format!("{}: accepted, but {warning}", result.label),
+        Ok(()) => format!("{}: accepted", result.label),
         Err(error) => format!("{}: {error}", result.label),
     };
     let each: Vec<String> = results.iter().map(describe).collect();

@@ -41,7 +41,7 @@ fn declined_jobs(caller: &Caller, tenant: TenantId, replica: &Replica) -> Vec<Pr
     oldest.retain(|task, _| sees_task(caller, tenant, *task, replica));
 
     let problems = oldest.into_iter().map(|(task, open)| {
-        let name = replica.name_of(tenant, task);
+        let name = caller.name_by_id(replica, tenant, task);
         let cause = "workers keep handing back its jobs".to_owned();
         let id = open.id.to_string();
         Problem {

@@ -26,7 +26,7 @@ fn verb(end: Timestamp, now: Timestamp) -> &'static str {
 /// An expired key stays listed for as long as it was announced, up to a week. Nobody may have needed it any more.
 fn ending_key(stored: &StoredApiKey, now: Timestamp) -> Option<Problem> {
     let end = stored.key.expires_at?;
-    let notice = NOTICE.min(Span(end.since(stored.created_at).0 / KEY_LIFE_PARTS));
+    let notice = NOTICE.min(Span(stored.lifetime()?.0 / KEY_LIFE_PARTS));
     let since = end.minus(notice);
     if now < since || now > end.plus(notice.min(PROBLEM_LISTED_FOR)) {
         return None;
@@ -36,8 +36,8 @@ fn ending_key(stored: &StoredApiKey, now: Timestamp) -> Option<Problem> {
     let cause = format!("the API key {} at {end}", verb(end, now));
     Some(Problem {
         remedies: vec![
-            Remedy::of("create its successor", &["token", "create", "--name", "NAME", "--role", "ROLE"]),
-            Remedy::of("revoke it, once nothing uses it", &["token", "revoke", name]),
+            Remedy::of("give it a new secret", &["token", "rotate", name]),
+            Remedy::of("revoke it, if nothing uses it", &["token", "revoke", name]),
         ],
         ..Problem::new(ProblemKind::Expiring, format!("key {name}").into(), name.to_string(), cause, since)
     })

@@ -66,7 +66,7 @@ fn unreachable_attempts(caller: &Caller, tenant: TenantId, replica: &Replica) ->
                 continue;
             }
             let first = || {
-                let name = replica.name_of(tenant, open.task);
+                let name = caller.name_by_id(replica, tenant, open.task);
                 let cause = format!("its attempt on `{host}` is out of contact, and may still be running");
                 let since = open.grant().map_or(agent.changed_at, |grant| grant.since.max(agent.changed_at));
                 let cancel = ["execution", "cancel", &open.id.to_string(), "--force"];

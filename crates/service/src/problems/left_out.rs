@@ -10,6 +10,7 @@ use escapement_domain::task::state::Task;
 use escapement_domain::workflow::Plan;
 
 use super::{NAMES_SHOWN_MAX, Problem, ProblemKind, Remedy};
+use crate::caller::Caller;
 use crate::listing::listed;
 
 /// The hosts that a command names. Beyond that, the task is run on all of its hosts.
@@ -34,6 +35,7 @@ fn current_places(task: &Task, replica: &Replica) -> BTreeMap<Place, Vec<Arc<str
 }
 
 pub(super) fn problem(
+    caller: &Caller,
     task: &Task,
     mut places: BTreeMap<Place, LeftOut>,
     replica: &Replica,
@@ -57,7 +59,7 @@ pub(super) fn problem(
     }
     let remedy = Remedy::of("run what was left out", &words);
 
-    let name = replica.name_of(task.tenant, task.id);
+    let name = caller.name_by_id(replica, task.tenant, task.id);
     Some(Problem {
         remedies: vec![remedy],
         hosts: hosts.into_iter().collect(),

@@ -99,6 +99,6 @@ impl ProblemService<'_> {
             Some(_) => Source::Chain,
             None => Source::Schedule,
         };
-        Some((definition.name, source))
+        Some((caller.name_of(&task)?.to_owned(), source))
     }
 }

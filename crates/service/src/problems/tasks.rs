@@ -53,7 +53,7 @@ fn was_dropped(task: TaskId, last: LastExecution, now: Timestamp) -> bool {
 }
 
 impl TaskScan {
-    fn add(&mut self, task: &Task, replica: &Replica, health: &Health, now: Timestamp) {
+    fn add(&mut self, task: &Task, caller: &Caller, replica: &Replica, health: &Health, now: Timestamp) {
         let has_disabled_owner = replica.security().is_disabled(task.tenant, &task.owner);
         if has_disabled_owner && task.phase() == Phase::Active {
             self.orphans.entry(task.owner.clone()).or_default().push(task.id);
@@ -72,7 +72,7 @@ impl TaskScan {
             || health.tasks.contains_key(&task.id)
             || health.left_out.contains_key(&task.id);
         if is_suspect {
-            let name = replica.name_of(task.tenant, task.id);
+            let name = caller.name_by_id(replica, task.tenant, task.id);
             let has_failed = task.failures > 0;
             let suspect = Suspect { name, has_failed, last, automatic_pause, has_disabled_owner };
             self.suspects.insert(task.id, suspect);
@@ -112,9 +112,9 @@ impl TaskScan {
 
         let end_of = |it: &Task| it.activity.last_execution.map_or(it.updated_at, |last| last.finished_at);
         let first = *ended.iter().min_by_key(|it| end_of(it))?;
-        let predecessor = match caller.reaches(first) {
-            true => format!("its predecessor `{}`", replica.name_of(task.tenant, first.id)),
-            false => "a predecessor".to_owned(),
+        let predecessor = match caller.name_of(first) {
+            Some(name) => format!("its predecessor `{name}`"),
+            None => "a predecessor".to_owned(),
         };
         Some((format!("{predecessor} will not run again"), end_of(first).max(task.updated_at)))
     }
@@ -122,7 +122,7 @@ impl TaskScan {
     fn dead_join(&mut self, task: &Task, caller: &Caller, replica: &Replica) -> Option<Problem> {
         let (obstacle, since) = self.join_obstacle(task, caller, replica)?;
         let cause = format!("it can no longer run, because {obstacle}");
-        let name = replica.name_of(task.tenant, task.id);
+        let name = caller.name_by_id(replica, task.tenant, task.id);
         let remedies = vec![
             Remedy::of("change its predecessors", &["task", "edit", &name]),
             Remedy::of("stop expecting it", &["task", "pause", &name]),
@@ -131,10 +131,16 @@ impl TaskScan {
     }
 }
 
-fn disabled_owner(owner: &Arc<str>, tasks: Vec<TaskId>, tenant: TenantId, replica: &Replica) -> Problem {
+fn disabled_owner(
+    caller: &Caller,
+    owner: &Arc<str>,
+    tasks: Vec<TaskId>,
+    tenant: TenantId,
+    replica: &Replica,
+) -> Problem {
     let disabled = replica.security().disabled_users_of(tenant).find(|(subject, _)| *subject == owner);
     let since = disabled.map_or(replica.logged(), |(_, user)| user.disabled_at);
-    let subject = listed(tasks.iter().map(|task| replica.name_of(tenant, *task)), NAMES_SHOWN_MAX);
+    let subject = listed(tasks.iter().map(|task| caller.name_by_id(replica, tenant, *task)), NAMES_SHOWN_MAX);
     let cause = format!("nothing starts, because the owner `{owner}` is disabled or revoked");
     Problem {
         remedies: vec![Remedy::of("choose another owner", &["user", "transfer", owner, "--to", "OWNER"])],
@@ -189,7 +195,8 @@ impl ProblemService<'_> {
         let scan = self.scan_tasks(caller, tenant, &health, list).await;
         self.deps.machine.read(|replica| {
             let orphans = scan.orphans.into_iter();
-            list.items.extend(orphans.map(|(owner, tasks)| disabled_owner(&owner, tasks, tenant, replica)));
+            list.items
+                .extend(orphans.map(|(owner, tasks)| disabled_owner(caller, &owner, tasks, tenant, replica)));
         });
 
         for (task, suspect) in scan.suspects {
@@ -234,9 +241,9 @@ impl ProblemService<'_> {
                 });
                 places.retain(|_, left_out| runs.contains(&left_out.run));
                 list.items.extend(
-                    self.deps
-                        .machine
-                        .read(|replica| left_out::problem(replica.task(tenant, task)?, places, replica)),
+                    self.deps.machine.read(|replica| {
+                        left_out::problem(caller, replica.task(tenant, task)?, places, replica)
+                    }),
                 );
             }
 
@@ -264,7 +271,7 @@ impl ProblemService<'_> {
                 let mut last = None;
                 for task in replica.tasks_of(tenant, after).take(TASKS_PER_TURN) {
                     if !caller.is_limited() || caller.reaches(task) {
-                        scan.add(task, replica, health, now);
+                        scan.add(task, caller, replica, health, now);
                         list.items.extend(scan.dead_join(task, caller, replica));
                     }
                     last = Some(task.id);
@@ -315,7 +322,11 @@ impl ProblemService<'_> {
         let cancellation = row.as_deref().and_then(|row| system_cause(self, row));
         let mut cause = cancellation
             .map(|cause| format!("it was cancelled: {}", cause.explanation()))
-            .or_else(|| row.as_deref().map(error_of).filter(|error| !error.is_empty()))
+            .or_else(|| {
+                row.as_deref()
+                    .map(|row| error_of(self.names_for(caller), row))
+                    .filter(|error| !error.is_empty())
+            })
             .or_else(|| self.ledger_service().reason(caller, newest?))
             .unwrap_or_else(|| "its latest run failed".to_owned());
 

@@ -103,7 +103,7 @@ impl WaitSurvey {
                     (format!("it is not expected to succeed by its deadline, {deadline}"), open.fired_at)
                 }
             };
-            let name = replica.name_of(open.tenant, open.task);
+            let name = caller.name_by_id(replica, open.tenant, open.task);
             let problem = Problem {
                 remedies: vec![Remedy::of("see where the time goes", &["why", &open.id.to_string()])],
                 execution: Some(open.id),
@@ -194,13 +194,14 @@ fn is_waiting_long(open: &Execution, now: Timestamp) -> bool {
 }
 
 fn problem(
+    caller: &Caller,
     obstacle: &Obstacle,
     waiting: Waiting,
     omits_runs: bool,
     tenant: TenantId,
     replica: &Replica,
 ) -> Problem {
-    let names = waiting.tasks.iter().map(|task| replica.name_of(tenant, *task));
+    let names = waiting.tasks.iter().map(|task| caller.name_by_id(replica, tenant, *task));
     let subject = listed(names, NAMES_SHOWN_MAX);
     let cause = match waiting.runs.len() {
         1 => waiting.explanation,
@@ -259,11 +260,9 @@ impl ProblemService<'_> {
         list.items.extend(survey.overdue.into_values());
         self.deps.machine.read(|replica| {
             let all = survey.waiting.into_iter();
-            list.items.extend(
-                all.map(|(obstacle, waiting)| {
-                    problem(&obstacle, waiting, survey.omits_runs, tenant, replica)
-                }),
-            );
+            list.items.extend(all.map(|(obstacle, waiting)| {
+                problem(caller, &obstacle, waiting, survey.omits_runs, tenant, replica)
+            }));
         });
     }
 }

@@ -87,7 +87,7 @@ impl ReportService<'_> {
         }
         tally.total = whole.total.metrics;
         tally.tasks = whole.tasks.into_iter().map(|(task, rollup)| (task, rollup.metrics)).collect();
-        let counted = tally.close(|task| self.workflow_service().task_name(caller.tenant(), task));
+        let counted = tally.close(|task| self.access_service().visible_name(caller, task));
         let left_out = counted.left_out.filter(|_| lists_tasks && !whole.overflowed);
         Ok(Statistics { left_out, ..counted })
     }

@@ -114,7 +114,7 @@ impl Report {
         {
             *name = service
                 .task_service()
-                .name_of_deleted(caller.tenant(), *task)?
+                .name_of_deleted(caller, *task)?
                 .map(|name| format!("{name} (deleted)"));
             tokio::task::coop::consume_budget().await;
         }

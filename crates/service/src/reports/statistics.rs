@@ -148,7 +148,7 @@ impl<'a> ReportService<'a> {
         self.await_history(caller.consistency).await?;
         let caller = &Caller { consistency: Consistency::Local, ..caller.clone() };
         let mut tally = Tally::new(query);
-        let name = |task| self.workflow_service().task_name(caller.tenant(), task);
+        let name = |task| self.access_service().visible_name(caller, task);
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Some(tally.close(name))) };
         let range = (query.from, query.to);
         let _turn = self.take_turn(caller, LargeRead::Statistics).await;
@@ -355,7 +355,7 @@ impl<'a> ReportService<'a> {
         }
         let found = self.statistics_of(caller, &chosen, range).await?;
         tally.tasks = found;
-        let counted = tally.close(|task| self.workflow_service().task_name(caller.tenant(), task));
+        let counted = tally.close(|task| self.access_service().visible_name(caller, task));
         Ok(Statistics { left_out: None, ..counted })
     }
 }

@@ -1,6 +1,6 @@
 //! Operations on a tenant's calendars.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
@@ -118,14 +118,15 @@ impl<'a> ScheduleService<'a> {
             };
             let Some((old, new)) = timetable(&before.calendar).zip(timetable(&new)) else { continue };
 
-            let overrides = &task.activity.overrides;
-            for at in overrides.keys().filter(|at| **at > now) {
-                let moved = old.new_time_of(&new, definition.business_clock(), *at);
-                if let Some(at) = moved.filter(|it| *it > now && !overrides.contains_key(it)) {
-                    let skip = Request::ChangeOccurrence { task: task.id, at, change: Change::Skip };
-                    self.execute_with_key(caller, None, Intent::Shared(skip)).await?;
-                }
-                tokio::task::coop::consume_budget().await;
+            let clock = definition.business_clock();
+            let changed = BTreeSet::from_iter(task.activity.overrides.keys().copied().filter(|at| *at > now));
+            let new_times = move || {
+                let moved = changed.iter().filter_map(|at| old.new_time_of(&new, clock, *at));
+                Vec::from_iter(moved.filter(|at| *at > now && !changed.contains(at)))
+            };
+            for at in self.evaluate(caller, new_times).await {
+                let skip = Request::ChangeOccurrence { task: task.id, at, change: Change::Skip };
+                self.execute_with_key(caller, None, Intent::Shared(skip)).await?;
             }
         }
         Ok(())

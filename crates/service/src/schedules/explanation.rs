@@ -131,8 +131,13 @@ impl<'a> ScheduleService<'a> {
         };
         let clock = LocalClock::of(&definition.trigger);
         let calendars = |task: &Task| self.deps.machine.read(|replica| replica.calendars().named_by(task));
-        let mut coming = task.as_ref().map(|task| Fires::of(task, calendars(task))).transpose()?;
-        let fires: Vec<Timestamp> = coming.iter_mut().flatten().take(count).collect();
+        let searched = task.as_ref().map(|task| (task.clone(), calendars(task)));
+        let search = move || {
+            let mut coming = searched.map(|(task, calendars)| Fires::of(&task, calendars)).transpose()?;
+            let fires: Vec<Timestamp> = coming.iter_mut().flatten().take(count).collect();
+            Ok::<_, ServiceError>((coming, fires))
+        };
+        let (coming, fires) = self.evaluate(caller, search).await?;
         let mut next = match &task {
             Some(task) if task.phase() == Phase::Active => upcoming(task, clock, now, &fires, count),
             _ => Vec::new(),
@@ -152,7 +157,7 @@ impl<'a> ScheduleService<'a> {
             state: task.as_ref().map(|task| task.phase()),
             next,
             waits_for: task.map_or_else(Vec::new, |task| {
-                self.deps.machine.read(|replica| waits(&task, fires.first().copied(), replica, now))
+                self.deps.machine.read(|replica| waits(caller, &task, fires.first().copied(), replica, now))
             }),
             instant,
         })

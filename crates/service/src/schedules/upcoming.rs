@@ -19,6 +19,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
 
 use super::ScheduleService;
+use crate::Service;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
@@ -58,13 +59,16 @@ impl<'a> ScheduleService<'a> {
             ))
         });
         let Some((tenant, tasks, calendars, disabled)) = frozen else { return Ok(Vec::new()) };
-        let earliest = earliest(&tasks, &calendars, &disabled, tenant, limit).await?;
-        merge(&tasks, &calendars, earliest, limit)
+        let earliest = earliest(&self, caller, &tasks, &calendars, &disabled, tenant, limit).await?;
+        let reader = caller.clone();
+        self.evaluate(caller, move || merge(&reader, &tasks, &calendars, earliest, limit)).await
     }
 }
 
 /// The tasks with the earliest next fire times, at most `limit` of them.
 async fn earliest(
+    service: &Service,
+    caller: &Caller,
     tasks: &Slots,
     calendars: &Calendars,
     disabled_owners: &BTreeSet<Arc<str>>,
@@ -87,10 +91,15 @@ async fn earliest(
                 continue;
             }
             let regular = task.rules.calendars.is_empty() && task.activity.overrides.is_empty();
-            if !regular {
-                tokio::task::yield_now().await;
-            }
-            let next = if regular { task.next } else { Fires::of(task, calendars.named_by(task))?.next() };
+            let next = if regular {
+                task.next
+            } else {
+                let calendars = calendars.named_by(task);
+                let task = task.clone();
+                service
+                    .evaluate(caller, move || Fires::of(&task, calendars).map(|mut fires| fires.next()))
+                    .await?
+            };
             let Some(next) = next else { continue };
             let candidate = (next, task.id, task.slot);
             if heap.len() < limit {
@@ -109,6 +118,7 @@ async fn earliest(
 
 /// Merges the fires of these tasks in time order.
 fn merge(
+    caller: &Caller,
     tasks: &Slots,
     calendars: &Calendars,
     earliest: Vec<(Timestamp, TaskId, u32)>,
@@ -127,7 +137,7 @@ fn merge(
                 let mut fires = Fires::of(task, calendars.named_by(task))?;
                 // Skip the first fire, by which the task was selected.
                 fires.next();
-                entry.insert((definition.name, definition.kind, fires))
+                entry.insert((caller.name_in(&definition).to_owned(), definition.kind, fires))
             }
         };
         merged.push(Upcoming { task: id, name: entry.0.clone(), kind: entry.1, at });

@@ -371,7 +371,7 @@ impl<'a> ShardService<'a> {
             Operation::Force => self.force_move(caller, tenant).await,
             Operation::FindNodeBound => {
                 let view = self.deps.machine.read(|replica| MoveView::of(replica, tenant));
-                return Ok(MoveView { problem: self.node_bound_warning(tenant).await, ..view });
+                return Ok(MoveView { problem: self.node_bound_warning(caller, tenant).await, ..view });
             }
             Operation::Abort => self.abort_move(caller, tenant).await,
             Operation::AbandonSource => self.abandon_source(caller, tenant).await,

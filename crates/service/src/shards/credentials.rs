@@ -7,12 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::codec;
+use escapement_domain::codec::{self, Since};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Hash;
 use escapement_domain::replica::Replica;
-use escapement_domain::security::{ApiKey, KeyLimits};
+use escapement_domain::replica::api_keys::KeyRefusal;
+use escapement_domain::security::{ApiKey, KeyLimits, Suspension};
+use escapement_domain::session::SessionId;
 use escapement_domain::shard::{Location, Place, original_of};
+use escapement_domain::timestamp::Timestamp;
 use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken};
 use escapement_security::{ApiKeyText, CustomRoles, Principal, TokenError};
 use futures::StreamExt as _;
@@ -23,6 +26,7 @@ use tokio::time::timeout;
 
 use super::ShardService;
 use super::routing::{HOPS_MAX, QUERY_TIMEOUT, RoutingRequest, unreachable};
+use crate::access::api_keys::suspension_error;
 use crate::caller::Consistency;
 use crate::error::ServiceError;
 use crate::monitors::pings::tenant_of;
@@ -54,9 +58,7 @@ impl OpaqueCredential {
 
     fn owner_in(&self, state: &Replica) -> Option<Arc<str>> {
         let number = match self {
-            Self::ApiKey(id, digest) => {
-                state.security().api_key(*id).filter(|(_, it)| it.key.digest == *digest)?.0
-            }
+            Self::ApiKey(id, digest) => state.security().api_key(*id).filter(|(_, it)| it.knows(digest))?.0,
             Self::Hook(digest) => state.hooks().with_key(*digest)?.0,
             Self::Ping(digest, task) => match state.monitors().keys().owner(&digest.0) {
                 Some((number, _)) => number,
@@ -73,6 +75,7 @@ impl OpaqueCredential {
 pub(super) enum Bearer {
     Token { subject: Arc<str>, id: Option<String> },
     ApiKey(u64, [u8; 32]),
+    Session(Arc<str>, SessionId),
 }
 
 /// What a shard knows about a [`Bearer`].
@@ -83,10 +86,11 @@ pub(super) enum Standing {
     Disabled,
     /// The tenant has moved to this shard.
     At(Arc<str>),
+    Suspended(Suspension, Since<26>),
 }
 
 impl Bearer {
-    fn standing_in(&self, replica: &Replica, tenant: &str) -> Standing {
+    fn standing_in(&self, replica: &Replica, tenant: &str, now: Timestamp) -> Standing {
         if let Location::At(shard) = replica.location(tenant) {
             return Standing::At(shard);
         }
@@ -95,11 +99,19 @@ impl Bearer {
         let security = state.security();
         let (subject, key) = match self {
             Self::Token { id: Some(id), .. } if security.is_revoked(number, id) => return Standing::Revoked,
-            Self::Token { subject, .. } => (subject.clone(), None),
+            Self::Session(subject, id) if security.is_signed_out(number, subject, *id) => {
+                return Standing::Revoked;
+            }
+            Self::Token { subject, .. } | Self::Session(subject, _) => (subject.clone(), None),
             Self::ApiKey(id, digest) => match security.api_key(*id) {
-                Some((owner, stored)) if owner == number && stored.key.digest == *digest => {
-                    (ApiKey::subject(&stored.key.name).into(), Some(Box::new(stored.key.clone())))
-                }
+                Some((owner, stored)) if owner == number => match stored.check(digest, now) {
+                    Err(KeyRefusal::Unknown) => return Standing::Revoked,
+                    Err(KeyRefusal::Suspended(cause)) => return Standing::Suspended(cause, Since),
+                    // The shard that asks reads the expiry from the key.
+                    Ok(()) | Err(KeyRefusal::Expired) => {
+                        (ApiKey::subject(&stored.key.name).into(), Some(Box::new(stored.key.clone())))
+                    }
+                },
                 _ => return Standing::Revoked,
             },
         };
@@ -150,6 +162,14 @@ impl<'a> ShardService<'a> {
         }
     }
 
+    /// Whether a session has been ended on its tenant's shard. An unreachable shard counts as for a token.
+    #[boxed('a)]
+    pub async fn is_signed_out_at_home(self, user: &Principal, session: SessionId) -> bool {
+        let bearer = Bearer::Session(user.subject.as_str().into(), session);
+        let standing = timeout(QUERY_TIMEOUT, self.standing_at_home(&user.tenant, bearer)).await;
+        matches!(standing, Ok(Ok(Standing::Revoked)))
+    }
+
     /// Authenticates an API key on its tenant's shard.
     ///
     /// # Errors
@@ -174,6 +194,7 @@ impl<'a> ShardService<'a> {
                 limits: (key.limits != KeyLimits::default()).then(|| Arc::new(key.limits.clone())),
             }),
             Standing::Disabled => Err(TokenError::Disabled),
+            Standing::Suspended(cause, _) => Err(suspension_error(&cause)),
             _ => Err(TokenError::UnknownApiKey),
         })
     }
@@ -200,7 +221,7 @@ impl<'a> ShardService<'a> {
 
     /// As for its own clients, a shard needs no leader to accept a credential.
     pub(super) async fn standing(self, tenant: &str, bearer: &Bearer) -> Result<Standing, ServiceError> {
-        let read = || self.deps.machine.read(|replica| bearer.standing_in(replica, tenant));
+        let read = || self.deps.machine.read(|replica| bearer.standing_in(replica, tenant, self.now()));
         match read() {
             Standing::At(_) => self.barrier().await.map(|_| read()),
             standing => Ok(standing),

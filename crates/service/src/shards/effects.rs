@@ -83,6 +83,7 @@ impl ShardService<'_> {
         if let Some(counter) = counter {
             counter.fetch_add(1, Ordering::Relaxed);
         }
+        escapement_actors::pool::forbid_refusal();
         let response = self.deps.leader.submit(submission).await?;
         let is_applied = response.outcome.as_ref().is_ok_and(|it| *it != Accepted::Leased(Vec::new()));
         if let Some(counter) = counter.filter(|_| !is_applied) {

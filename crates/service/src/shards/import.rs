@@ -197,9 +197,10 @@ impl<'a> ShardService<'a> {
             }
         }
 
-        let named = left_out.into_iter().take(LEFT_OUT_TASKS_MAX).map(|(task, work)| {
-            (self.workflow_service().task_name(name, task).unwrap_or_else(|| task.to_string()), work)
-        });
+        let named = left_out
+            .into_iter()
+            .take(LEFT_OUT_TASKS_MAX)
+            .map(|(task, work)| (machine.read(|replica| caller.name_by_id(replica, tenant, task)), work));
         Ok(named.collect())
     }
 

@@ -5,13 +5,14 @@ use escapement_domain::identifier::TenantId;
 use escapement_domain::task::sealed::Sealed;
 
 use super::ShardService;
+use crate::caller::Caller;
 
 /// Tasks that a warning names.
 const NAMED_MAX: usize = 10;
 
 impl ShardService<'_> {
     /// The warning for a move of the tenant, if it has such tasks.
-    pub(super) async fn node_bound_warning(self, tenant: &str) -> Option<String> {
+    pub(super) async fn node_bound_warning(self, caller: &Caller, tenant: &str) -> Option<String> {
         let (definitions, nodes) = self.deps.machine.read(|replica| {
             let tasks = replica.tasks_of(replica.tenant_number(tenant)?, None);
             let on_hosts =
@@ -33,7 +34,7 @@ impl ShardService<'_> {
             let mut hosts =
                 steps.iter().filter_map(|step| definition.hosts_of(step)).chain(definition.hosts.as_deref());
             if hosts.any(|hosts| chooses_node(&hosts.selector)) {
-                names.push(definition.name.clone());
+                names.push(caller.name_in(&definition).to_owned());
             }
             tokio::task::yield_now().await;
         }

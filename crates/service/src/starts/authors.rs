@@ -86,16 +86,6 @@ impl StartService<'_> {
         self.deps.machine.read(|replica| as_principal(replica, tenant, &author, &custom))
     }
 
-    /// Makes a new owner the author of all calls. Fails with the name of a step whose task they may not start.
-    pub(crate) fn adopt_calls(self, owner: &Caller, definition: &mut Definition) -> Result<(), String> {
-        for (name, call) in calls_mut(definition) {
-            call.author = self.storable_author(owner);
-            let checked = self.deps.machine.read(|replica| self.check_author(replica, owner.tenant(), call));
-            checked.map_err(|_| name.to_owned())?;
-        }
-        Ok(())
-    }
-
     /// Sets the authors of the calls in a definition that replaces `present`.
     pub(crate) fn update_authors(
         self,

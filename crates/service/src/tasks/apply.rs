@@ -126,13 +126,13 @@ impl<'a> TaskService<'a> {
         };
         let mut warnings = Vec::new();
         for definition in changes.items.iter().filter_map(|(_, change)| change.definition()) {
-            let found = self.warnings(caller, definition).into_iter();
-            warnings.extend(found.map(|warning| format!("`{}`: {warning}", definition.name)));
+            let found = self.warnings(caller, definition).await.into_iter();
+            warnings.extend(found.map(|warning| format!("`{}`: {warning}", caller.name_in(definition))));
         }
         for (_, change) in &changes.items {
             if let TaskChangeRequest::Update { task, definition, .. } = change {
                 let found = self.recall_warning(caller, *task);
-                warnings.extend(found.map(|warning| format!("`{}`: {warning}", definition.name)));
+                warnings.extend(found.map(|warning| format!("`{}`: {warning}", caller.name_in(definition))));
             }
         }
         warnings.extend(breakage);
@@ -311,7 +311,7 @@ impl<'a> TaskService<'a> {
         let overtaken = || ServiceError::Rejected(Rejection::Overtaken { since: Since });
         let (task, calendars) = self.find_task_with_calendars(caller.tenant(), id).ok_or_else(overtaken)?;
         caller.may_change_task(&task)?;
-        let present = self.view_of(&task, calendars, caller)?;
+        let present = self.view_of(&task, calendars, caller).await?;
         if present.definition.name != name || !caller.reaches(&task) {
             return Err(overtaken());
         }

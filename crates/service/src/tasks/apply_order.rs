@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::TaskChangeRequest;
+use escapement_documents::tasks::placed_calls;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::state::Task;
 use escapement_domain::task::trigger::Trigger;
 use escapement_formats::json::ValidationError;
 
-use super::calls::placed_calls;
 use crate::Caller;
 
 type Item = (Arc<str>, TaskChangeRequest);
@@ -98,9 +98,8 @@ impl PlannedState<'_> {
     /// The task's name, if the caller may see it.
     fn name(&self, task: TaskId) -> String {
         let written = self.changes.get(&task).and_then(|(_, change)| change.definition());
-        let present = self.present(task).filter(|task| self.caller.reaches(task));
-        let present = present.and_then(|task| task.definition.header().ok()).map(|heading| heading.name);
-        let name = written.map(|definition| definition.name.as_str()).or(present);
+        let present = self.present(task).and_then(|task| self.caller.name_of(task));
+        let name = written.map(|definition| self.caller.name_in(definition)).or(present);
         name.map_or_else(|| "a task that you may not read".into(), |name| format!("`{name}`"))
     }
 

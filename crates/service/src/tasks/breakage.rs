@@ -292,7 +292,7 @@ impl Check<'_> {
             }
             let Ok(stored) = task.definition.open_definition() else { continue };
             let next = self.replacements.get(&task.id).map_or(Some(&stored), Option::as_ref);
-            let problem = |definition| broken_call(definition, dependents.task.id, changed);
+            let problem = |definition| broken_call(self.caller, definition, dependents.task.id, changed);
 
             // Open runs keep their definition, even if the request corrects it.
             let is_open = next.is_some() && !task.activity.open.is_empty();
@@ -319,7 +319,12 @@ impl Check<'_> {
 }
 
 /// What goes wrong in the first step of a definition that calls a task with unfit values.
-fn broken_call(definition: &Definition, called: TaskId, changed: &[ChangedParameter<'_>]) -> Option<String> {
+fn broken_call(
+    caller: &Caller,
+    definition: &Definition,
+    called: TaskId,
+    changed: &[ChangedParameter<'_>],
+) -> Option<String> {
     for step in definition.action.steps() {
         let Some(call) = step.call().filter(|call| call.task == called) else { continue };
         for parameter in changed {
@@ -337,7 +342,11 @@ fn broken_call(definition: &Definition, called: TaskId, changed: &[ChangedParame
                 }
                 _ => continue,
             };
-            return Some(format!("the call in step `{}` of `{}` {problem}", step.name, definition.name));
+            return Some(format!(
+                "the call in step `{}` of `{}` {problem}",
+                step.name,
+                caller.name_in(definition)
+            ));
         }
     }
     None
@@ -438,8 +447,12 @@ impl<'a> TaskService<'a> {
                         Vec::new()
                     }
                 };
-                let finding =
-                    |warning, is_loss| Finding { task: id, name: old.name.clone(), warning, is_loss };
+                let finding = |warning, is_loss| Finding {
+                    task: id,
+                    name: own.name_in(&old).to_owned(),
+                    warning,
+                    is_loss,
+                };
                 found.extend(warnings.iter().map(|it| finding(format!("{BREAKING_CHANGE}{it}"), false)));
                 found.extend(losses.iter().map(|it| finding(format!("{BREAKING_CHANGE}{it}"), true)));
 

@@ -16,6 +16,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::Replica;
 use escapement_domain::response::Rejection;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::name::TaskName;
 use escapement_formats::json::{Node, ValidationError, shown};
 use escapement_security::Permission;
 
@@ -179,7 +180,7 @@ impl<'a> TaskService<'a> {
         let change = match &present {
             None => PlannedChange::Create,
             Some(present) => {
-                same_name(&checked.definition.name, &present.definition.name)?;
+                same_name(&checked.definition.name, &present.name)?;
                 if already_matches(&checked, present) { PlannedChange::None } else { PlannedChange::Replace }
             }
         };
@@ -188,7 +189,7 @@ impl<'a> TaskService<'a> {
             (None, Some(present)) => present.state == TaskState::Paused,
             (None, None) => false,
         };
-        let mut warnings = self.warnings(caller, &checked.definition);
+        let mut warnings = self.warnings(caller, &checked.definition).await;
         if let Some(present) = present.filter(|_| matches!(change, PlannedChange::Replace)) {
             warnings.extend(self.breakage(caller, present.id, &checked.definition).await);
         }
@@ -205,7 +206,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<TaskView, ServiceError> {
         let checked = self.check_replacement(caller, id, node, Occasion::Save).await?;
         let present = self.task(caller, id).await?;
-        same_name(&checked.definition.name, &present.definition.name)?;
+        same_name(&checked.definition.name, &present.name)?;
         if already_matches(&checked, &present) && expected_version.is_none() {
             return Ok(present);
         }
@@ -230,7 +231,7 @@ impl<'a> TaskService<'a> {
                 TaskChangeRequest::Create(Box::new(Draft { task, definition: checked.definition, paused }));
             let changes = TaskChangeRequests { items: vec![("".into(), create)], seen, since: Since };
             self.change_tasks(caller, changes).await.map_err(|unchanged| unchanged.error)?;
-            return self.view_with_warnings(caller, task);
+            return self.view_with_warnings(caller, task).await;
         }
         let digest = fingerprint("", &[&node.canonical()]);
         // No client can send such a key.
@@ -262,8 +263,8 @@ pub(crate) fn already_matches(wanted: &ValidatedTask, present: &TaskView) -> boo
     keeps_state && wanted.definition == present.definition
 }
 
-fn same_name(written: &str, name: &str) -> Result<(), ServiceError> {
-    if written == name {
+fn same_name(written: &TaskName, name: &str) -> Result<(), ServiceError> {
+    if *written == name {
         return Ok(());
     }
     let detail = format!("must match the task name in the path, `{}`", shown(name));

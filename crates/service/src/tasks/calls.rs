@@ -1,67 +1,13 @@
-//! Checks a definition against the tasks that its steps call.
+//! Checks that the author of a definition may start the tasks that its steps call.
 
-use escapement_documents::tasks::TaskNames;
-use escapement_domain::braces;
-use escapement_domain::identifier::TaskId;
+use escapement_documents::tasks::{TaskNames, placed_calls};
 use escapement_domain::start::Way;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::workflow::Call;
-use escapement_formats::json::{ValidationError, escaped};
+use escapement_formats::json::ValidationError;
 
 use super::TaskService;
 use crate::caller::Caller;
-
-/// The calls of a definition, each with its JSON Pointer.
-pub(super) fn placed_calls(definition: &Definition) -> impl Iterator<Item = (String, &Call)> {
-    let steps = definition.action.steps().iter();
-    steps.filter_map(|step| Some((format!("/action/steps/{}/call", step.name), step.call()?)))
-}
-
-/// The values that do not match the parameters of a called task, which `find` returns if it exists.
-pub(super) fn call_errors(
-    definition: &Definition,
-    find: &dyn Fn(TaskId) -> Option<Definition>,
-) -> Vec<ValidationError> {
-    let mut errors = Vec::new();
-    for (place, call) in placed_calls(definition) {
-        let Some(called) = find(call.task) else { continue };
-        let task = &called.name;
-        let mut refuse =
-            |field: &str, detail| errors.push(ValidationError { pointer: format!("{place}{field}"), detail });
-
-        if let Some(name) = ParameterKind::Secret.names(&called.parameters).next() {
-            let detail = format!(
-                "the values of a call are recorded in plain text, so it cannot give `{task}` the secret parameter `{name}`"
-            );
-            refuse("/task", detail);
-            continue;
-        }
-        for name in call.parameters.keys().filter(|name| !called.parameters.contains_key(*name)) {
-            let detail =
-                format!("`{task}` has no such parameter; declare it there first, or in the same `apply`");
-            refuse(&format!("/parameters/{}", escaped(name)), detail);
-        }
-
-        // Only a task that refers to its own run stores its zone for the tasks that it calls.
-        let takes_zone = called.extension.offsets.is_some() && !called.has_zone();
-        let lacks_zone = takes_zone && definition.extension.offsets.is_none() && !definition.is_in_utc();
-        for (name, parameter) in
-            called.parameters.iter().filter(|(name, _)| !call.parameters.contains_key(*name))
-        {
-            if parameter.default.is_none() && parameter.from.as_deref() != Some("/scheduled_at") {
-                refuse("", format!("`{task}` needs a value for its parameter `{name}`"));
-            } else if lacks_zone && parameter.default.as_deref().is_some_and(braces::occur_in) {
-                let detail = format!(
-                    "the default of `{name}` in `{task}` cannot have a date in the zone of this task; pass the value, as in \
-                     `{name}: \"{{{{run.date}}}}\"`"
-                );
-                refuse("", detail);
-            }
-        }
-    }
-    errors
-}
 
 impl TaskService<'_> {
     /// A call lets everyone who may start this task start the other one, so its author must be allowed to.

@@ -5,7 +5,7 @@ use std::borrow::{Borrow, Cow};
 use escapement_boxed::boxed;
 use escapement_documents::tasks::{
     ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, keep_stored_utc,
-    predecessor_names, unfit_calendars,
+    predecessor_names, unfit_calendars, written_name,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
@@ -15,12 +15,13 @@ use escapement_formats::json::{Node, ValidationError};
 use escapement_security::Permission;
 
 use super::TaskService;
-use super::redaction::restore;
+use super::redaction::{mask_errors, restore};
 use super::short_form::point_into;
 use super::successors::{EarlierTasks, OtherTasks};
 use crate::access::steps::StepUse;
 use crate::access::task_rights::OwnedTask;
 use crate::caller::Caller;
+use crate::dates::PlannedTasks;
 use crate::error::ServiceError;
 use crate::offloading::is_slow_definition;
 
@@ -36,38 +37,26 @@ pub enum Occasion {
 }
 
 impl<'a> TaskService<'a> {
-    /// Validates a new task; `pointer` is its position in the document. With an idempotency key, a time in
-    /// the past is not rejected here, because the request may have been executed before that time passed.
+    /// As [`TaskService::validate_new`], on the calling thread. Only tests have it, so that a handler cannot bypass the pool.
     ///
     /// # Errors
     /// All validation errors, at least one.
+    #[cfg(any(test, feature = "testing"))]
     pub fn check_new(
         self,
         caller: &Caller,
         node: Node<'_>,
         pointer: &str,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
-        self.check_new_among(caller, node, pointer, &TaskNames::new())
-    }
-
-    /// Like [`TaskService::check_new`], for a task that may refer to its predecessors by [these
-    /// names](crate::tasks::TaskService::names_in).
-    ///
-    /// # Errors
-    /// All validation errors, at least one.
-    pub fn check_new_among(
-        self,
-        caller: &Caller,
-        node: Node<'_>,
-        pointer: &str,
-        names: &TaskNames,
-    ) -> Result<ValidatedTask, Vec<ValidationError>> {
+        let names = &TaskNames::new();
         let checked = self.validator(caller, creation(caller), pointer, names)(node)?;
         let checked = self.authorize_creation(caller, checked, node, pointer, names, &EarlierTasks::new())?;
         self.check_among_others(caller, None, checked, node, pointer, Occasion::Save)
     }
 
-    /// Like [`TaskService::check_new_among`], on another thread if it can take long.
+    /// Validates a new task; `pointer` is its position in the document, and it may refer to its predecessors by [these
+    /// names](crate::tasks::TaskService::names_in). With an idempotency key, a time in the past is not rejected here,
+    /// because the request may have been executed before that time passed.
     ///
     /// # Errors
     /// All validation errors, at least one.
@@ -139,6 +128,7 @@ impl<'a> TaskService<'a> {
             // Creating it is denied.
             Err(_) => Cow::Borrowed(caller),
         };
+        refuse_masks(&checked.definition, None, node, pointer)?;
         self.check_references((&caller, original), None, &checked.definition, node, pointer, names)?;
         self.complete_trigger(&caller, None, &mut checked.definition, node, pointer, earlier)?;
         self.check_offline(&caller, &checked.definition, pointer)?;
@@ -207,8 +197,26 @@ impl<'a> TaskService<'a> {
         pointer: &str,
         names: &TaskNames,
     ) -> Result<(), Vec<ValidationError>> {
+        let mut errors = self.reference_errors((caller, original), definition, pointer, names);
+        errors.extend(self.refused_name(
+            original,
+            replaced,
+            &written_name(node).unwrap_or_default(),
+            definition,
+            pointer,
+        ));
+        point_into(node, pointer, &mut errors);
+        if errors.is_empty() { Ok(()) } else { Err(errors) }
+    }
+
+    fn reference_errors(
+        self,
+        (caller, original): (&Caller, &Caller),
+        definition: &Definition,
+        pointer: &str,
+        names: &TaskNames,
+    ) -> Vec<ValidationError> {
         let mut errors = self.access_service().scope_errors(caller, definition, pointer, names);
-        errors.extend(self.refused_name(original, replaced, definition, pointer));
         errors.extend(self.unknown_roles(definition, pointer));
         errors.extend(self.refused_calls(original, definition, pointer, names));
         let unfit =
@@ -216,8 +224,25 @@ impl<'a> TaskService<'a> {
         errors.extend(
             unfit.into_iter().map(|it| ValidationError { pointer: format!("{pointer}{}", it.pointer), ..it }),
         );
-        point_into(node, pointer, &mut errors);
-        if errors.is_empty() { Ok(()) } else { Err(errors) }
+        errors
+    }
+
+    /// Authorizes a stored task as if the caller had created it, and makes them its author. As in a rollback, the rules
+    /// that do not depend on the caller are not checked again.
+    pub(super) fn authorize_adoption(
+        self,
+        caller: &Caller,
+        id: TaskId,
+        definition: &mut Definition,
+    ) -> Result<(), Vec<ValidationError>> {
+        let mut errors = self.reference_errors((caller, caller), definition, "", &TaskNames::new());
+        errors.extend(self.date_service().errors(caller, Some(id), definition, &PlannedTasks::new(), ""));
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+
+        self.start_service().record_authors(caller, definition);
+        self.authorize_new(caller, definition, "")
     }
 
     pub(crate) fn programs_offered(self) -> ProgramsOffered {
@@ -277,6 +302,9 @@ impl<'a> TaskService<'a> {
         self.keep_holds(original, task, &mut checked, pointer).map_err(invalid)?;
         let present = task.definition.open_definition()?;
         restore(&mut checked.definition, &present);
+        if occasion != Occasion::Restore {
+            refuse_masks(&checked.definition, Some(&present), node, pointer).map_err(invalid)?;
+        }
         keep_stored_utc(&mut checked.definition, &present);
         self.start_service().update_authors(original, &task.owner, &present, &mut checked.definition);
         self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer).map_err(
@@ -308,6 +336,17 @@ impl<'a> TaskService<'a> {
         faults.extend(self.check_offline(&caller, definition, pointer).err().unwrap_or_default());
         if faults.is_empty() { Ok(()) } else { Err(ServiceError::Invalid { faults }) }
     }
+}
+
+fn refuse_masks(
+    definition: &Definition,
+    present: Option<&Definition>,
+    node: Node<'_>,
+    pointer: &str,
+) -> Result<(), Vec<ValidationError>> {
+    let mut errors = mask_errors(definition, present, pointer);
+    point_into(node, pointer, &mut errors);
+    if errors.is_empty() { Ok(()) } else { Err(errors) }
 }
 
 fn creation(caller: &Caller) -> Purpose {

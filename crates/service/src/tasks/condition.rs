@@ -14,7 +14,7 @@ use escapement_domain::task::state::{LastExecution, Task};
 use escapement_domain::timestamp::Span;
 
 use super::TaskService;
-use super::wait_reasons::{queued, waiting_for};
+use super::wait_reasons::{is_waiting, queued, waiting_for};
 use crate::caller::Caller;
 
 /// Open executions and steps inspected per task.
@@ -102,10 +102,19 @@ impl TaskService<'_> {
 
     /// Why an execution that the caller has already read is waiting; `None` if it runs or has ended.
     #[must_use]
-    pub fn wait_reason(self, id: ExecutionId) -> Option<String> {
+    pub fn wait_reason(self, caller: &Caller, id: ExecutionId) -> Option<String> {
         self.deps.machine.read(|replica| {
-            waiting_for(replica.execution(id)?, replica)
-                .or_else(|| waiting_for(blocked_step(id, replica)?, replica))
+            waiting_for(caller, replica.execution(id)?, replica)
+                .or_else(|| waiting_for(caller, blocked_step(id, replica)?, replica))
+        })
+    }
+
+    /// Whether an execution has a [`Self::wait_reason`].
+    #[must_use]
+    pub fn has_wait_reason(self, id: ExecutionId) -> bool {
+        self.deps.machine.read(|replica| {
+            replica.execution(id).is_some_and(|open| is_waiting(open, replica))
+                || blocked_step(id, replica).is_some_and(|step| is_waiting(step, replica))
         })
     }
 

@@ -66,7 +66,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<TaskView, ServiceError> {
         self.require(Capability::StartRules, "holds").await?;
         self.operate(caller, id, Intent::OfTask(id, StartRequest::Hold(id, terms).into())).await?;
-        self.paused_view(caller, id)
+        self.paused_view(caller, id).await
     }
 
     /// What keeps the executions of a task from beginning.

@@ -93,8 +93,11 @@ impl TaskFilter {
         }
         let Ok(heading) = task.definition.header() else { return false };
         self.kind.is_none_or(|kind| kind == heading.kind)
-            && self.name.as_ref().is_none_or(|name| name == heading.name)
-            && self.search.as_ref().is_none_or(|part| contains_ignoring_case(heading.name, part))
+            && self.name.as_ref().is_none_or(|name| heading.name_passes(|own| own == name))
+            && self
+                .search
+                .as_ref()
+                .is_none_or(|part| heading.name_passes(|own| contains_ignoring_case(own, part)))
     }
 }
 
@@ -165,11 +168,7 @@ impl<'a> TaskService<'a> {
         found.truncate(limit);
         let mut items = Vec::with_capacity(found.len());
         for (task, calendars) in found {
-            // Finding the next time that calendars allow can take a long search.
-            if !calendars.is_empty() {
-                tokio::task::yield_now().await;
-            }
-            items.push(self.view_of(&task, calendars, caller)?);
+            items.push(self.view_of(&task, calendars, caller).await?);
         }
         Ok(TaskPage { items, next })
     }

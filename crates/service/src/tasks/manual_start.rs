@@ -158,7 +158,7 @@ impl<'a> TaskService<'a> {
         start: &mut ManualStart,
     ) -> Result<Cow<'c, Caller>, ServiceError> {
         let Some(declared) = declared else { return Ok(Cow::Borrowed(caller)) };
-        Box::pin(self.check_files(task, &declared, &start.jobs)).await?;
+        Box::pin(self.check_files(caller, task, &declared, &start.jobs)).await?;
         Box::pin(self.encrypt_values(caller, task.id, &declared, &mut start.jobs)).await.map(Cow::Owned)
     }
 

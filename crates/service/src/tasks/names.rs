@@ -19,6 +19,7 @@ impl TaskService<'_> {
         self,
         caller: &Caller,
         replaced: Option<TaskId>,
+        name: &str,
         definition: &Definition,
         pointer: &str,
     ) -> Option<ValidationError> {
@@ -27,7 +28,6 @@ impl TaskService<'_> {
         }
 
         let tenant = self.tenant_number(caller.tenant())?;
-        let name = &definition.name;
         let is_monitor = grace_of(&Rules::of(definition)).is_some();
         let has_hidden_slug = |replica: &Replica| {
             let monitors = Vec::from_iter(replica.monitors().with_slug(tenant, &slug_of(name)));

@@ -37,7 +37,13 @@ impl<'a> TaskService<'a> {
     pub async fn owned_by(self, caller: &Caller, owner: &str) -> Result<Vec<TaskId>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let tenant = self.tenant_number(caller.tenant());
+        Ok(self.find_owned(caller.tenant(), owner, Some(caller)).await)
+    }
+
+    /// The tasks of an owner in the order of their ids: all of them, or those in a reader's scope.
+    #[boxed('a)]
+    pub(crate) async fn find_owned(self, tenant: &str, owner: &str, reader: Option<&Caller>) -> Vec<TaskId> {
+        let tenant = self.tenant_number(tenant);
 
         let mut found = Vec::new();
         let chunk_at =
@@ -45,11 +51,11 @@ impl<'a> TaskService<'a> {
         for chunk in (0..).map_while(chunk_at) {
             let owned =
                 chunk.0.iter().flatten().filter(|it| Some(it.tenant) == tenant && *it.owner == *owner);
-            found.extend(owned.filter(|task| caller.reaches(task)).map(|task| task.id));
+            found.extend(owned.filter(|task| reader.is_none_or(|it| it.reaches(task))).map(|task| task.id));
             tokio::task::coop::consume_budget().await;
         }
         found.sort_unstable();
-        Ok(found)
+        found
     }
 
     /// Gives a task another owner. It keeps its id and its history.
@@ -84,7 +90,7 @@ impl<'a> TaskService<'a> {
             let update = Intent::UpdateTask { task: id, expected_version: Some(task.version), definition };
             self.execute_with_key(caller, None, update).await?;
         }
-        self.view_with_warnings(caller, id)
+        self.view_with_warnings(caller, id).await
     }
 
     /// The definition as it would be if `owner` had created the task.
@@ -121,11 +127,8 @@ impl<'a> TaskService<'a> {
             return Err(refused(faults.into_iter().map(|it| format!("{}: {}", it.pointer, it.detail))));
         }
 
-        self.authorize_new(&next, &mut definition, "")
+        self.authorize_adoption(&next, task.id, &mut definition)
             .map_err(|all| refused(all.into_iter().map(explain)))?;
-        self.start_service().adopt_calls(&next, &mut definition).map_err(|step| {
-            refused([lacks(format!("it may not start the task that the step `{step}` calls"))])
-        })?;
         Ok(definition)
     }
 }

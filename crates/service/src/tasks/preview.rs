@@ -1,5 +1,6 @@
 //! Previews the schedule of a definition that has not been saved.
 
+use escapement_boxed::boxed;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::{DisplayedInstant, LocalClock};
 use escapement_domain::task::definition::Definition;
@@ -23,13 +24,14 @@ pub struct Preview {
     pub next: Vec<DisplayedInstant>,
 }
 
-impl TaskService<'_> {
+impl<'a> TaskService<'a> {
     /// Returns the first `count` times at which a definition would fire. `task` is the task that it would
     /// replace, if any.
     ///
     /// # Errors
     /// [`ServiceError`].
-    pub fn preview(
+    #[boxed('a)]
+    pub async fn preview(
         self,
         caller: &Caller,
         definition: &Definition,
@@ -45,9 +47,14 @@ impl TaskService<'_> {
         let timetable =
             Timetable::with_calendars(definition, id, created_at, &find).map_err(TimetableError::from)?;
         let max = definition.max_runs.map_or(count, |max| count.min(max as usize));
-        let next = timetable.allowed(Timestamp(now.0 + 1), Timestamp::MAX).take(max);
-        let mut next = DisplayedInstant::row(LocalClock::of(&definition.trigger), now, next);
-        timetable.note_moves(&mut next);
+        let clock = LocalClock::of(&definition.trigger);
+        let search = move || {
+            let next = timetable.allowed(Timestamp(now.0 + 1), Timestamp::MAX).take(max);
+            let mut next = DisplayedInstant::row(clock, now, next);
+            timetable.note_moves(&mut next);
+            next
+        };
+        let next = self.evaluate(caller, search).await;
         Ok(Preview { schedule: self.schedule_service().describe_schedule(caller, definition), next })
     }
 

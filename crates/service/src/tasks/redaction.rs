@@ -1,9 +1,7 @@
-//! Masks plaintext credentials in definitions from callers who may not change the task, and advises authors
-//! to use secrets.
+//! Masks the literal credentials of definitions from callers who may not change the task, keeps masks from being stored, and
+//! advises authors to use secrets. [One search](escapement_security::masking) finds the credentials.
 //!
-//! Credentials are recognised by the names of headers, variables, fields and options, and in URLs. The API and the
-//! differences that the command line prints use the same rules. The [walk](escapement_domain::task::texts) decides which
-//! texts are searched.
+//! Invariant: a mask that is sent back gets its stored value, or is refused.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,21 +11,27 @@ use escapement_domain::event::Event;
 use escapement_domain::record::Hash;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::parameter_kinds::ParameterKind;
-use escapement_domain::task::texts::{Content, References, Slot, Text, WORKSPACE, repository_user};
+use escapement_domain::task::parameter_kinds::{MASK, ParameterKind};
+use escapement_domain::task::texts::{
+    Content, INPUT_PREFIX, References, Slot, Text, WORKSPACE, repository_user,
+};
 use escapement_domain::template::value_references;
+use escapement_formats::json::ValidationError;
 pub use escapement_security::credentials::is_credential_name;
 use escapement_security::credentials::{is_secret_header, is_secret_variable};
+use escapement_security::masking::{Searched, mask_document, visit_searched};
 use escapement_security::references;
 use reqwest::Url;
 use serde_json::Value;
 
-/// The mask shown in place of a value.
-const HIDDEN: &str = "***";
+const MASK_ADVICE: &str = "`***` stands in place of a credential; write the value, or `{{secrets.NAME}}`. If you mean \
+                           asterisks, write another number of them";
+/// Refused masks per task. Each error repeats the name of its header or variable, which may be long.
+const MASK_ERRORS_MAX: usize = 20;
 
 /// Whether a value is plaintext. A reference to a secret is not.
 fn is_plaintext(value: &str) -> bool {
-    !value.is_empty() && value != HIDDEN && references(value).is_empty()
+    !value.is_empty() && value != MASK && references(value).is_empty()
 }
 
 /// The action's URL with its password masked, if it has a plaintext one.
@@ -35,157 +39,13 @@ fn hidden_url(url: &str) -> Option<String> {
     let mut url = Url::parse(url).ok().filter(|url| url.password().is_some())?;
     // Braces are percent-encoded in a parsed password.
     let password = url.password()?.replace("%7B", "{").replace("%7D", "}");
-    is_plaintext(&password).then(|| url.set_password(Some(HIDDEN)).ok().map(|()| url.to_string()))?
+    is_plaintext(&password).then(|| url.set_password(Some(MASK)).ok().map(|()| url.to_string()))?
 }
 
-fn precedes_credential(word: &str) -> bool {
-    let word = word.trim_matches(['"', '\'']);
-    let name = word.strip_prefix("--").or(word.strip_suffix(':'));
-    ["Bearer", "Basic"].contains(&word)
-        || name.is_some_and(|name| !name.contains('=') && is_credential_name(name))
-}
-
-/// Hides the user and password in a URL of any scheme, unless they are references.
-fn hide_user(word: &str) -> String {
-    // A password may contain a slash, and a path an `@`.
-    let is_path = |user: &str| {
-        user.split_once('/').is_some_and(|(host, _)| {
-            !host.contains('@') && host.split_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_ok())
-        })
-    };
-    let parts = word.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?)));
-    match parts {
-        Some((scheme, (user, rest))) if !braces::end(user) && !is_path(user) => {
-            format!("{scheme}://{HIDDEN}@{rest}")
-        }
-        _ => word.to_owned(),
-    }
-}
-
-fn hide_words(text: &str) -> String {
-    let (mut shown, mut is_value) = (String::new(), false);
-    for piece in text.split_inclusive([' ', '\n', '?', '&', ';']) {
-        let word = piece.trim_end_matches([' ', '\n', '?', '&', ';']);
-        let assigned =
-            word.split_once('=').filter(|(name, _)| is_credential_name(name.trim_start_matches('-')));
-        match assigned {
-            _ if word.is_empty() || braces::occur_in(word) || precedes_credential(word) => {
-                shown += &hide_user(word)
-            }
-            Some((name, _)) => shown += &format!("{name}={HIDDEN}"),
-            None if is_value => shown += HIDDEN,
-            None => shown += &hide_user(word),
-        }
-        shown += &piece[word.len()..];
-        is_value = precedes_credential(word) || is_value && word.is_empty();
-    }
-    shown
-}
-
-fn hide_url(url: &str) -> String {
-    match hidden_url(url).as_deref().and_then(|url| url.split_once('@')) {
-        Some((user, rest)) => format!("{user}@{}", hide_words(rest)),
-        None => hide_words(url),
-    }
-}
-
-/// A repository's path has no query, so whatever one holds can only be a credential.
-fn hide_repository(url: &str) -> String {
-    let shown = url.split_once('?').map_or_else(|| url.to_owned(), |(path, _)| format!("{path}?{HIDDEN}"));
-    match repository_user(url) {
-        Some((user, _)) => shown.replacen(&format!("//{user}@"), &format!("//{HIDDEN}@"), 1),
-        None => shown,
-    }
-}
-
-fn hide_text(text: &str, is_credential: bool) -> String {
-    let is_template = braces::opened(text).is_some()
-        && braces::find(text).next().is_some_and(|it| it.range.end == text.len());
-    if is_credential && is_plaintext(text) && !is_template { HIDDEN.into() } else { hide_words(text) }
-}
-
-fn hide_value(value: &mut Value, is_credential: bool) {
-    match value {
-        Value::Object(fields) => {
-            fields.iter_mut().for_each(|(name, value)| hide_value(value, is_credential_name(name)))
-        }
-        Value::Array(items) => {
-            let mut is_value = false;
-            for item in items {
-                let precedes = item.as_str().is_some_and(precedes_credential);
-                hide_value(item, is_credential || is_value);
-                is_value = precedes;
-            }
-        }
-        Value::String(text) => *text = hide_text(text, is_credential),
-        _ => {}
-    }
-}
-
-/// A text of a definition, with what its surroundings say about it.
-struct Searched<'a> {
-    text: Text<'a>,
-    /// The option before an argument, if that suggests a credential.
-    option: Option<String>,
-}
-
-impl Searched<'_> {
-    /// Its pointer. That of an argument has the option before it, but no position.
-    fn place(&self) -> String {
-        let Text { owner, field, slot, .. } = self.text;
-        match (slot, &self.option) {
-            (Slot::Item(_), Some(option)) => format!("{owner}/{field} ({option})"),
-            (Slot::Item(_), None) => format!("{owner}/{field}"),
-            (Slot::Whole | Slot::Entry(_), _) => self.text.pointer(),
-        }
-    }
-
-    /// A value in this place with its credentials masked, if it has any.
-    fn masked(&self, value: &str) -> Option<String> {
-        let is_credential =
-            self.option.is_some() || matches!(self.text.slot, Slot::Entry(name) if is_credential_name(name));
-        let masked = match self.text.content {
-            Content::Public => return None,
-            Content::Url => hide_url(value),
-            Content::Repository => hide_repository(value),
-            Content::Words => hide_text(value, is_credential),
-            Content::Json => {
-                // JSON with a number that is out of range cannot be searched.
-                let mut value = serde_json::from_str(value).unwrap_or_else(|_| Value::from(HIDDEN));
-                hide_value(&mut value, is_credential);
-                value.to_string()
-            }
-        };
-        (masked != self.canonical(value)).then_some(masked)
-    }
-
-    /// A client may send JSON back in another spelling.
-    fn canonical(&self, value: &str) -> String {
-        match self.text.content {
-            Content::Json if let Ok(value) = serde_json::from_str::<Value>(value) => value.to_string(),
-            _ => value.to_owned(),
-        }
-    }
-}
-
-/// A visitor of the texts that can hold a credential.
-fn searching(mut visit: impl FnMut(Searched<'_>)) -> impl FnMut(Text<'_>) {
-    let mut next_option = None;
-    move |text| {
-        let option = next_option.take().filter(|_| matches!(text.slot, Slot::Item(1..)));
-        if matches!(text.slot, Slot::Item(_)) && precedes_credential(text.value) {
-            next_option = Some(text.value.clone());
-        }
-        if text.content != Content::Public {
-            visit(Searched { text, option });
-        }
-    }
-}
-
-/// Masks the plaintext credentials of a definition.
+/// Masks the literal credentials of a definition, and returns whether it had any.
 #[doc(hidden)]
-pub fn conceal(definition: &mut Definition) {
-    Concealed::take_from(definition);
+pub fn conceal(definition: &mut Definition) -> bool {
+    !Concealed::take_from(definition).is_empty()
 }
 
 /// The credentials that [`conceal`] masks in a definition. It can only be compared.
@@ -202,13 +62,19 @@ impl Concealed {
     /// Masks the credentials of a definition, and keeps each masked text with the digest of the original.
     pub(super) fn take_from(definition: &mut Definition) -> Self {
         let mut texts = BTreeMap::new();
-        definition.visit_texts(&mut searching(|found| {
-            if let Some(masked) = found.masked(found.text.value) {
+        visit_searched(&mut definition.action, &mut |found| {
+            if let Some(masked) = found.findings().masked {
                 texts.insert(found.text.pointer(), (masked.clone(), Hash::of(found.text.value.as_bytes())));
                 *found.text.value = masked;
             }
-        }));
+        });
         Self(texts)
+    }
+
+    /// Whether nothing was masked.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// The pointers of the texts that look the same in both definitions, although they differ.
@@ -231,39 +97,25 @@ pub fn conceal_event(event: &Event, data: &mut Value) {
             conceal(&mut definition);
             *shown = definition_json(&definition);
         }
-        _ => conceal_definition_json(shown),
+        _ => mask_document(shown),
     }
 }
 
-/// Masks the credentials in every field of an action's JSON.
-pub fn conceal_json(action: &mut Value) {
-    for (name, value) in action.as_object_mut().into_iter().flatten() {
-        match (name.as_str(), value) {
-            ("url", Value::String(url)) => *url = hide_url(url),
-            ("steps", Value::Object(steps)) => steps.values_mut().for_each(conceal_json),
-            ("action", action) => conceal_json(action),
-            (_, value) => conceal_value(value),
-        }
+/// A client may send JSON back in another spelling.
+fn canonical(text: &Text<'_>) -> String {
+    match text.content {
+        Content::Json if let Ok(value) = serde_json::from_str::<Value>(text.value) => value.to_string(),
+        _ => text.value.clone(),
     }
-}
-
-/// Like [`conceal_json`], for a whole definition.
-pub fn conceal_definition_json(definition: &mut Value) {
-    conceal_json(definition);
-}
-
-/// Masks the values of fields, options and assignments whose names suggest a credential, in any document.
-pub fn conceal_value(document: &mut Value) {
-    hide_value(document, false);
 }
 
 /// Restores masked strings that a client sent back unchanged, from the stored definition. Steps are matched by name.
 pub(crate) fn restore(definition: &mut Definition, present: &Definition) {
     let mut stored: BTreeMap<(String, String), VecDeque<String>> = BTreeMap::new();
-    present.clone().visit_texts(&mut searching(|found| {
+    visit_searched(&mut present.action.clone(), &mut |found| {
         let value = &*found.text.value;
         // A header or variable may have been masked when it was exported, and refer to a secret by now.
-        for masked in found.masked(value).into_iter().chain(is_named(&found.text).then(|| HIDDEN.into())) {
+        for masked in found.findings().masked.into_iter().chain(is_named(&found.text).then(|| MASK.into())) {
             stored.entry((found.place(), masked)).or_default().push_back(value.clone());
         }
         // Earlier releases masked only the password.
@@ -272,11 +124,11 @@ pub(crate) fn restore(definition: &mut Definition, present: &Definition) {
         {
             stored.insert((found.place(), masked), [value.clone()].into());
         }
-    }));
+    });
 
-    definition.visit_texts(&mut searching(|found| {
-        if found.text.value.contains(HIDDEN)
-            && let Some(originals) = stored.get_mut(&(found.place(), found.canonical(found.text.value)))
+    visit_searched(&mut definition.action, &mut |found| {
+        if found.text.value.contains(MASK)
+            && let Some(originals) = stored.get_mut(&(found.place(), canonical(&found.text)))
         {
             // A new step gets a copy of the workspace too.
             let original = if found.text.owner == WORKSPACE {
@@ -288,15 +140,49 @@ pub(crate) fn restore(definition: &mut Definition, present: &Definition) {
                 *found.text.value = original;
             }
         }
-    }));
+    });
+}
+
+fn has_mask(found: &Searched<'_>) -> bool {
+    found.text.value.contains(MASK) && found.findings().has_mask
+}
+
+/// An error for each mask that a definition would store. A text that the `present` one has already is accepted.
+pub(crate) fn mask_errors(
+    definition: &Definition,
+    present: Option<&Definition>,
+    place: &str,
+) -> Vec<ValidationError> {
+    let masks_of = |definition: &Definition| {
+        let mut masks = BTreeSet::new();
+        visit_searched(&mut definition.action.clone(), &mut |found| {
+            if has_mask(&found) {
+                masks.insert((found.text.pointer(), canonical(&found.text)));
+            }
+        });
+        masks
+    };
+
+    let sent = masks_of(definition);
+    if sent.is_empty() {
+        return Vec::new();
+    }
+    let stored = present.map(masks_of).unwrap_or_default();
+    let added = sent.difference(&stored).take(MASK_ERRORS_MAX);
+    added
+        .map(|(pointer, _)| ValidationError {
+            pointer: format!("{place}{pointer}"),
+            detail: MASK_ADVICE.into(),
+        })
+        .collect()
 }
 
 /// Whether a text is the value of a header or a variable.
 fn is_named(text: &Text<'_>) -> bool {
-    text.content == Content::Words && matches!(text.slot, Slot::Entry(_))
+    matches!(text.content, Content::Words | Content::Credential) && matches!(text.slot, Slot::Entry(_))
 }
 
-/// Returns a warning for each plaintext credential in a header, variable or URL, for each mask that was saved, and
+/// Returns a warning for each plaintext credential in a header, variable or URL, for each mask, and
 /// for a secret in a payload.
 #[must_use]
 pub fn plaintext_warnings(action: &Action) -> Vec<String> {
@@ -323,35 +209,35 @@ fn warnings_with_secrets(action: &Action, parameters: &[&String]) -> Vec<String>
     let has_inputs = action.leaves().any(|leaf| leaf.extension().uses.is_some());
     let mut warnings = Vec::new();
     let mut of_workspace = BTreeSet::new();
-    action.clone().visit_texts(
-        "/action",
-        &mut searching(|found| {
-            let plaintext = plaintext_warning(&found.text, has_git_token, has_inputs)
-                .filter(|_| !has_secret(found.text.value));
-            for warning in plaintext.into_iter().chain(mask_warning(&found)) {
-                if found.text.owner != WORKSPACE || of_workspace.insert(warning.clone()) {
-                    warnings.push(warning);
-                }
+    visit_searched(&mut action.clone(), &mut |found| {
+        let plaintext =
+            plaintext_warning(&found, has_git_token, has_inputs).filter(|_| !has_secret(found.text.value));
+        let mask = has_mask(&found).then(|| format!("{}: {MASK_ADVICE}", found.text.pointer()));
+        for warning in plaintext.into_iter().chain(mask) {
+            if found.text.owner != WORKSPACE || of_workspace.insert(warning.clone()) {
+                warnings.push(warning);
             }
-        }),
-    );
+        }
+    });
     warnings
 }
 
-fn plaintext_warning(text: &Text<'_>, has_git_token: bool, has_inputs: bool) -> Option<String> {
+fn plaintext_warning(found: &Searched<'_>, has_git_token: bool, has_inputs: bool) -> Option<String> {
     const ADVICE: &str = "this value is stored in plain text, in the task and in its events; store it encrypted with \
                           `escapement secret put NAME` and refer to it as {{secrets.NAME}}";
+    let text = &found.text;
     let value = text.value.as_str();
     let detail = match (text.content, text.slot) {
         (Content::Url, _) if hidden_url(value).is_some() => ADVICE,
+        (Content::Credential, _) if found.findings().masked.is_some() => ADVICE,
         (Content::Repository, _)
-            if !has_git_token && repository_user(value).is_some_and(|(user, _)| user != HIDDEN) =>
+            if !has_git_token && repository_user(value).is_some_and(|(user, _)| user != MASK) =>
         {
             "the user in this URL is stored in plain text, in the task, in its events and in each checkout; if it is a \
              token, store it encrypted with `escapement secret put NAME` and write `token: \"{{secrets.NAME}}\"`"
         }
         (Content::Words, Slot::Entry(name))
-            if has_inputs && name.starts_with("INPUT_") && hidden_url(value).is_some() =>
+            if has_inputs && name.starts_with(INPUT_PREFIX) && hidden_url(value).is_some() =>
         {
             ADVICE
         }
@@ -369,20 +255,6 @@ fn plaintext_warning(text: &Text<'_>, has_git_token: bool, has_inputs: bool) -> 
         _ => return None,
     };
     Some(format!("{}: {detail}", text.pointer()))
-}
-
-fn mask_warning(found: &Searched<'_>) -> Option<String> {
-    // Asterisks are a mask only where other text would be masked.
-    const PROBE: &str = "mask-probe";
-    let value = &*found.text.value;
-    let masks = Some(value.matches(HIDDEN).count()).filter(|masks| *masks > 0)?;
-    let masked = found.masked(&value.replace(HIDDEN, PROBE))?;
-    (masked.matches(PROBE).count() < masks).then(|| {
-        let place = found.place();
-        format!(
-            "{place}: `{HIDDEN}` was saved in place of a credential; write the value, or {{{{secrets.NAME}}}}"
-        )
-    })
 }
 
 /// The strings of an action and of its steps that get secrets or ID tokens, each with its JSON Pointer.
@@ -431,7 +303,15 @@ mod tests {
         let method = "GET".into();
         let body = None;
         let completion = Default::default();
-        Action::Http(HttpAction { junit: false, method, url: url.into(), headers, body, completion })
+        Action::Http(HttpAction {
+            junit: false,
+            secrets_in_artifacts: Vec::new(),
+            method,
+            url: url.into(),
+            headers,
+            body,
+            completion,
+        })
     }
 
     #[test]
@@ -505,22 +385,11 @@ mod tests {
     }
 
     #[test]
-    fn paths_and_references_are_no_credentials() {
-        for text in
-            ["https://h:8/@scope/name", "https://h/a@b", "--token={{secrets.t}}", "{{parameters.token}}"]
-        {
-            assert_eq!(hide_words(text), text);
-        }
-        assert_eq!(hide_words("postgres://u:a/b@db/app"), "postgres://***@db/app");
-    }
-
-    #[test]
-    fn credentials_are_masked_in_events_too() {
-        let mut reported =
-            serde_json::json!({ "url": "https://u:pw@h/", "headers": { "Cookie": "c", "Accept": "*/*" } });
-        conceal_json(&mut reported);
-        let expected =
-            serde_json::json!({ "url": "https://u:***@h/", "headers": { "Cookie": "***", "Accept": "*/*" } });
-        assert_eq!(reported, expected);
+    fn a_mask_is_refused_unless_the_task_has_it_already() {
+        let masked = task(call("https://u:***@h/", &[("X-Api-Key", "***"), ("X-Banner", "*** hi ***")]));
+        let pointers =
+            |present| Vec::from_iter(mask_errors(&masked, present, "/0").into_iter().map(|it| it.pointer));
+        assert_eq!(pointers(None), ["/0/action/headers/X-Api-Key", "/0/action/url"]);
+        assert_eq!(pointers(Some(&masked)), [""; 0]);
     }
 }

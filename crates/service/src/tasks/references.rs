@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use escapement_documents::tasks::placed_calls;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::response::Rejection;
 use escapement_domain::task::definition::Definition;
@@ -38,7 +39,7 @@ impl TaskReferences {
             let shares = step.resources.iter();
             shares.map(|(pool, share)| (format!("/action/steps/{}", step.name), pool.clone(), *share))
         });
-        let calls = super::calls::placed_calls(definition).map(|(place, call)| (place, call.task)).collect();
+        let calls = placed_calls(definition).map(|(place, call)| (place, call.task)).collect();
         Self {
             calendars: definition.calendars.clone(),
             business_calendars: (

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_documents::tasks::errors_among_others;
+use escapement_documents::tasks::{errors_among_others, placed_calls};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::bloom_index::BloomQuery;
 use escapement_domain::schedule::FindCalendar;
@@ -15,7 +15,6 @@ use escapement_domain::workflow::{Approval, Step};
 use escapement_formats::json::ValidationError;
 
 use super::TaskService;
-use super::calls::{call_errors, placed_calls};
 use super::listing::SCAN_BATCH;
 use crate::caller::Caller;
 use crate::dates::PlannedTasks;
@@ -41,7 +40,6 @@ pub fn relation_errors(
     hooks: &[AnonymousHook],
 ) -> Vec<ValidationError> {
     let mut errors = errors_among_others(definition, find_calendar, find);
-    errors.extend(call_errors(definition, find));
     errors.extend(hooks.iter().filter_map(|hook| {
         let step = step_defeated_by(&hook.event, definition, find)?;
         let detail = format!(
@@ -129,7 +127,7 @@ impl TaskService<'_> {
             let find = |id| self.stored_definition(caller, id);
             for definition in started.into_iter().filter_map(find) {
                 if step_defeated_by(event, &definition, &find).is_some() {
-                    return Some(definition.name);
+                    return Some(caller.name_in(&definition).to_owned());
                 }
             }
             after?;
@@ -138,7 +136,7 @@ impl TaskService<'_> {
     }
 
     pub(super) fn stored_definition(self, caller: &Caller, id: TaskId) -> Option<Definition> {
-        self.find_task(caller.tenant(), id)?.definition.open_definition().ok()
+        caller.definition_for_checks(&self.find_task(caller.tenant(), id)?)
     }
 
     fn anonymous_hooks(self, caller: &Caller) -> Vec<AnonymousHook> {

@@ -44,7 +44,7 @@ impl<'a> TaskService<'a> {
         // Each name may have been unambiguous when an earlier request with the same key was executed.
         caller.may_on_some_tasks(Permission::CreateTasks)?;
         let earlier = self.refuse(caller, errors).await?;
-        self.view_with_warnings(caller, created(earlier.accepted)??)
+        self.view_with_warnings(caller, created(earlier.accepted)??).await
     }
 
     /// Creates a task.
@@ -59,7 +59,7 @@ impl<'a> TaskService<'a> {
         let draft = Draft { task: self.fresh_task(), definition: task.definition, paused };
         let committed = self.execute(caller, Intent::CreateTask(Box::new(draft))).await?;
         let created = created(committed.accepted)?;
-        self.view_with_warnings(caller, created.map_err(|rejection| named.refused(rejection.into()))?)
+        self.view_with_warnings(caller, created.map_err(|rejection| named.refused(rejection.into()))?).await
     }
 
     /// Returns a task.
@@ -71,7 +71,7 @@ impl<'a> TaskService<'a> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         self.access_service().require_readable(caller, id)?;
-        self.view(caller, id)
+        self.view(caller, id).await
     }
 
     /// Replaces a task's definition, and pauses or resumes it if the requested state differs.
@@ -95,7 +95,7 @@ impl<'a> TaskService<'a> {
         let definition = Box::new(task.definition);
         let update = Intent::UpdateTask { task: id, expected_version, definition };
         self.execute(caller, update).await.map_err(|error| named.refused(error))?;
-        match (task.state, self.view(caller, id)?.state) {
+        match (task.state, self.view(caller, id).await?.state) {
             (Some(RequestedState::Paused), TaskState::Active) => {
                 self.execute_with_key(
                     caller,
@@ -110,7 +110,7 @@ impl<'a> TaskService<'a> {
             }
             _ => {}
         }
-        let mut view = self.view_with_warnings(caller, id)?;
+        let mut view = self.view_with_warnings(caller, id).await?;
         view.warnings.extend(breakage);
         Ok(view)
     }
@@ -165,12 +165,15 @@ impl<'a> TaskService<'a> {
             self.require(Capability::PauseTerms, "pauses with an end or a reason").await?;
         }
         self.operate(caller, id, Intent::OfTask(id, Request::PauseTask { task: id, terms })).await?;
-        self.paused_view(caller, id)
+        self.paused_view(caller, id).await
     }
 
     /// The view of a task that was just paused. It warns of a host that the pause has not reached.
-    pub(super) fn paused_view(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
-        Ok(TaskView { warnings: Vec::from_iter(self.recall_warning(caller, id)), ..self.view(caller, id)? })
+    pub(super) async fn paused_view(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
+        Ok(TaskView {
+            warnings: Vec::from_iter(self.recall_warning(caller, id)),
+            ..self.view(caller, id).await?
+        })
     }
 
     /// Resumes a paused task.
@@ -182,7 +185,10 @@ impl<'a> TaskService<'a> {
         // They may begin as soon as it is resumed.
         let older = self.older_jobs(&self.require_task(caller, id).await?).len();
         self.operate(caller, id, Intent::OfTask(id, Request::ResumeTask { task: id })).await?;
-        Ok(TaskView { warnings: Vec::from_iter(older_version_warning(older)), ..self.view(caller, id)? })
+        Ok(TaskView {
+            warnings: Vec::from_iter(older_version_warning(older)),
+            ..self.view(caller, id).await?
+        })
     }
 
     /// Starts a task manually. Its overlap policy decides whether it starts, waits or is skipped, which is an error.
@@ -234,10 +240,14 @@ impl<'a> TaskService<'a> {
         let (task, calendars) =
             self.find_task_with_calendars(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
         let clock = LocalClock::of(&task.definition.open_definition()?.trigger);
-        let mut fires = Fires::of(&task, calendars)?;
-        let mut next = DisplayedInstant::row(clock, self.now(), fires.by_ref().take(count));
-        fires.note_moves(&mut next);
-        Ok((clock, next))
+        let now = self.now();
+        let search = move || {
+            let mut fires = Fires::of(&task, calendars)?;
+            let mut next = DisplayedInstant::row(clock, now, fires.by_ref().take(count));
+            fires.note_moves(&mut next);
+            Ok((clock, next))
+        };
+        self.evaluate(caller, search).await
     }
 
     /// Finds a task in the caller's scope. If it is missing locally, catches up with the leader and checks
@@ -273,15 +283,20 @@ impl<'a> TaskService<'a> {
     }
 
     /// The view of a task that was just written, with warnings.
-    pub(crate) fn view_with_warnings(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
-        let view = self.view(caller, id)?;
-        Ok(TaskView { warnings: self.warnings(caller, &view.definition), ..view })
+    #[boxed('a)]
+    pub(crate) async fn view_with_warnings(
+        self,
+        caller: &Caller,
+        id: TaskId,
+    ) -> Result<TaskView, ServiceError> {
+        let view = self.view(caller, id).await?;
+        Ok(TaskView { warnings: self.warnings(caller, &view.definition).await, ..view })
     }
 
-    fn view(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
+    async fn view(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
         let (task, calendars) =
             self.find_task_with_calendars(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
-        self.view_of(&task, calendars, caller)
+        self.view_of(&task, calendars, caller).await
     }
 }
 

@@ -46,7 +46,7 @@ impl TaskService<'_> {
             }
             let task = self.find_task(caller.tenant(), id)?;
             has_read_hidden.set(has_read_hidden.get() || !caller.reaches(&task));
-            task.definition.open_definition().ok()
+            caller.definition_for_checks(&task)
         };
 
         // A predecessor that does not exist is refused later too.
@@ -104,11 +104,10 @@ impl TaskService<'_> {
                 continue;
             }
 
-            let detail = if caller.reaches(&task) {
+            let detail = if let Some(name) = caller.name_of(&task) {
                 format!(
-                    "`{}` has inherited the zone of this task, and would keep its dates in {}; save both in one `apply`, \
+                    "`{name}` has inherited the zone of this task, and would keep its dates in {}; save both in one `apply`, \
                      or first give it `timezone: {zone}`",
-                    successor.name,
                     successor.clock().name()
                 )
             } else {

@@ -92,7 +92,7 @@ impl SurveyedTask {
 }
 
 impl TaskSurvey {
-    fn add(&mut self, task: &Task, replica: &Replica) {
+    fn add(&mut self, task: &Task, caller: &Caller, replica: &Replica) {
         for label in task.rules.claims.iter().flat_map(|claims| &claims.labels) {
             *self.labels.entry(label.clone()).or_default() += 1;
         }
@@ -102,7 +102,7 @@ impl TaskSurvey {
             id: task.id,
             state,
             condition: TaskCondition::of(task, replica),
-            lowercase_name: task.definition.header().map(|it| it.name.to_lowercase()).unwrap_or_default(),
+            lowercase_name: caller.name_of(task).map(str::to_lowercase).unwrap_or_default(),
             next: next.filter(|_| state == TaskState::Active).unwrap_or(Timestamp::MAX),
             last_run: task.activity.last_execution,
         });
@@ -146,7 +146,7 @@ impl<'a> TaskService<'a> {
                 replica.scan_candidates(tenant, after, &filter.wanted(), SCAN_BATCH, |task| {
                     match fits(task) {
                         true if survey.tasks.len() == limit => survey.is_partial = true,
-                        true => survey.add(task, replica),
+                        true => survey.add(task, caller, replica),
                         false => {}
                     }
                     !survey.is_partial
@@ -173,7 +173,7 @@ impl<'a> TaskService<'a> {
             for batch in others.chunks(ITEMS_PER_TURN) {
                 self.deps.machine.read(|replica| {
                     let tasks = batch.iter().filter_map(|id| replica.task(tenant, *id));
-                    tasks.filter(|task| fits(task)).for_each(|task| survey.add(task, replica));
+                    tasks.filter(|task| fits(task)).for_each(|task| survey.add(task, caller, replica));
                 });
                 tokio::task::yield_now().await;
             }

@@ -4,8 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey};
+use escapement_actors::ports::{ArtifactKey, ArtifactWriter};
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::record::Hash;
@@ -17,10 +16,12 @@ use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::ValidationError;
 use futures::future::join_all;
+use sha2::{Digest as _, Sha256};
 
 use super::TaskService;
-use crate::caller::Caller;
+use crate::caller::{Caller, fingerprint};
 use crate::error::ServiceError;
+use crate::limits::reservations::{ReservedSpace, UploadSize};
 use crate::read_models::{ExecutionQuery, ExecutionRow};
 use crate::shards::{FileCopy, StoredFile};
 
@@ -32,6 +33,28 @@ pub const UNUSED_UPLOAD_RETENTION: Span = Span::hours(24);
 const PAGE_ROWS: usize = 1_000;
 /// The bits of an id that follow its time.
 const RANDOM_ID_BITS: u32 = 80;
+/// The last of those bits, which tie an upload to its user.
+const USER_ID_BITS: u32 = 48;
+
+/// The first bits of a hash of a user and a number.
+fn hash_bits(subject: &str, number: u128, bits: u32) -> u128 {
+    let digest = fingerprint(subject, &[&number.to_string()]);
+    u128::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()) >> (u128::BITS - bits)
+}
+
+/// An id that begins with `serial` and belongs to a user. It names the stored file, so nobody can alter it to claim that.
+fn id_of_user(serial: u128, subject: &str) -> ExecutionId {
+    ExecutionId((serial << USER_ID_BITS) | hash_bits(subject, serial, USER_ID_BITS))
+}
+
+fn new_upload_id(fresh: u128, subject: &str) -> ExecutionId {
+    let bits = RANDOM_ID_BITS - USER_ID_BITS;
+    id_of_user(((fresh >> RANDOM_ID_BITS) << bits) | hash_bits(subject, fresh, bits), subject)
+}
+
+fn is_uploaded_by(upload: Upload, subject: &str) -> bool {
+    id_of_user(upload.id.0 >> USER_ID_BITS, subject) == upload.id
+}
 
 /// Where an upload is stored.
 pub(crate) fn upload_key(tenant: TenantId, upload: Upload) -> ArtifactKey {
@@ -57,61 +80,107 @@ fn unstored(reason: impl std::fmt::Display) -> ServiceError {
     ServiceError::Unprepared { reason: format!("cannot store the file: {reason}") }
 }
 
-impl<'a> TaskService<'a> {
-    /// Stores a file that a start of this task can then give to a parameter.
+/// Why a file is refused for its size.
+#[must_use]
+pub fn file_too_large() -> String {
+    format!(
+        "a file may have at most {} MiB; pass a URL, and let the script fetch the file",
+        FILE_BYTES_MAX >> 20
+    )
+}
+
+/// A file on its way to this node's disk. If it is dropped, nothing is kept and its quota is free again.
+pub struct IncomingFile {
+    tenant: TenantId,
+    /// It has the size that was reserved, and no digest yet.
+    announced: Upload,
+    bytes: u64,
+    digest: Sha256,
+    /// Dropped before `space`, so that the quota covers the file for as long as it exists.
+    writer: Box<dyn ArtifactWriter>,
+    space: ReservedSpace,
+}
+
+impl IncomingFile {
+    /// Appends content.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`] if the task takes no file or the file is too large, and [`ServiceError::Unprepared`]
-    /// unless a majority of the nodes has stored it.
+    /// [`ServiceError::Invalid`] if the file outgrows its limit or the quota, and [`ServiceError::Unprepared`] if the disk fails.
+    #[boxed]
+    pub async fn write(&mut self, content: &[u8]) -> Result<(), ServiceError> {
+        self.bytes += content.len() as u64;
+        if self.bytes > FILE_BYTES_MAX as u64 {
+            return Err(invalid(String::new(), file_too_large()));
+        }
+        if self.bytes > self.space.bytes() {
+            return Err(self.space.refusal());
+        }
+        self.digest.update(content);
+        self.writer.write(content.to_vec()).await.map_err(unstored)
+    }
+
+    /// Notes that all content has arrived, which frees the quota that the file does not need.
+    pub fn end(&mut self) {
+        self.space.shrink_to(self.bytes);
+    }
+}
+
+impl<'a> TaskService<'a> {
+    /// Reserves the quota for a file that a start of this task can later give to a parameter.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] if the task takes no file, or the file is too large or does not fit into the quota.
     #[doc(hidden)]
     #[boxed('a)]
-    pub async fn upload_file(
+    pub async fn begin_upload(
         self,
         caller: &Caller,
         id: TaskId,
-        content: Bytes,
-    ) -> Result<Upload, ServiceError> {
+        size: UploadSize,
+    ) -> Result<IncomingFile, ServiceError> {
         self.barrier().await?;
         let task = self.require_task(caller, id).await?;
         caller.may_start(Way::Manual, &task)?;
         if ParameterKind::File.names(&task.definition.open_definition()?.parameters).next().is_none() {
             return Err(invalid(String::new(), "the task has no parameter of `type: file`".into()));
         }
-        if content.len() > FILE_BYTES_MAX {
-            return Err(invalid(
-                String::new(),
-                format!("a file may have at most {} MiB", FILE_BYTES_MAX >> 20),
-            ));
-        }
-        let bytes = content.len() as u64;
-        self.limit_service().check_stored_bytes(caller, bytes, self.uploaded_bytes(task.tenant).await?)?;
+        let size = match size {
+            UploadSize::Exactly(bytes) if bytes > FILE_BYTES_MAX as u64 => {
+                return Err(invalid(String::new(), file_too_large()));
+            }
+            UploadSize::Exactly(_) => size,
+            UploadSize::AtMost(bytes) => UploadSize::AtMost(bytes.min(FILE_BYTES_MAX as u64)),
+        };
+        let stores = self.gateway.dependencies()?;
+        let store = stores.artifacts.as_ref().ok_or_else(|| unstored("this node stores no artifacts"))?;
 
-        let hashed = content.clone();
-        let sha256 = self.offload(caller.tenant(), move |_| Hash::of(&hashed)).await;
-        let upload = Upload { task: id, id: ExecutionId(self.fresh_command().0), bytes, sha256 };
-        if content.is_empty() {
+        let upload_id = new_upload_id(self.fresh_command().0, &caller.principal.subject);
+        let space = self.limit_service().reserve(task.tenant, upload_id, size).await?;
+        let announced = Upload { task: id, id: upload_id, bytes: space.bytes(), sha256: Hash::default() };
+        let writer = store.create(upload_key(task.tenant, announced));
+        Ok(IncomingFile { tenant: task.tenant, announced, bytes: 0, digest: Sha256::new(), writer, space })
+    }
+
+    /// Keeps a file that has arrived completely.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unprepared`] unless a majority of the nodes has stored it.
+    #[doc(hidden)]
+    #[boxed('a)]
+    pub async fn finish_upload(self, mut file: IncomingFile) -> Result<Upload, ServiceError> {
+        file.end();
+        // The reservation lasts until the other nodes count the file themselves.
+        let IncomingFile { tenant, announced, bytes, digest, writer, space: _reserved } = file;
+        let upload = Upload { bytes, sha256: Hash(digest.finalize().into()), ..announced };
+        if bytes == 0 {
             return Ok(upload);
         }
 
-        let stores = self.gateway.dependencies()?;
-        let store = stores.artifacts.as_ref().ok_or_else(|| unstored("this node stores no artifacts"))?;
-        let key = upload_key(task.tenant, upload);
-        let mut writer = store.create(key);
-        for chunk in content.chunks(ARTIFACT_CHUNK_BYTES as usize) {
-            writer.write(chunk.to_vec()).await.map_err(unstored)?;
-        }
-        writer.finish().await.map_err(unstored)?;
-        self.replicate(key, bytes, &[stores.node]).await?;
+        let key = upload_key(tenant, upload);
+        let stored = if bytes == announced.bytes { writer.finish() } else { writer.finish_as(key) };
+        stored.await.map_err(unstored)?;
+        self.replicate(key, bytes, &[self.gateway.dependencies()?.node]).await?;
         Ok(upload)
-    }
-
-    async fn uploaded_bytes(self, tenant: TenantId) -> Result<u64, ServiceError> {
-        let has_quota = self.deps.machine.read(|replica| replica.quota(tenant).stored_bytes.is_some());
-        let Some(store) = self.gateway.dependencies()?.artifacts.as_ref().filter(|_| has_quota) else {
-            return Ok(0);
-        };
-        let keys = store.uploads(tenant).await.map_err(unstored)?;
-        Ok(keys.iter().filter_map(|key| Upload::bytes_of_token(key.token)).sum())
     }
 
     /// Has every other member fetch a file, so that each can count the quota. A majority must succeed.
@@ -144,9 +213,10 @@ impl<'a> TaskService<'a> {
         self.deps.outputs.extents(node, vec![file], false).await.is_some_and(|it| it.first() > Some(&0))
     }
 
-    /// Checks that the files of new jobs were uploaded for their task, and that a majority has each.
+    /// Checks that the files of new jobs were uploaded by the caller for their task, and that a majority has each.
     pub(super) async fn check_files(
         self,
+        caller: &Caller,
         task: &Task,
         declared: &BTreeMap<String, Parameter>,
         jobs: &[NewJob],
@@ -160,6 +230,12 @@ impl<'a> TaskService<'a> {
                 let upload = values.get(*name).and_then(Upload::of).filter(|upload| upload.task == task.id);
                 let upload =
                     upload.ok_or_else(|| refusal("expected the response to an upload for this task"))?;
+                // Every reader of an execution sees the reference.
+                if !is_uploaded_by(upload, &caller.principal.subject) {
+                    return Err(refusal(
+                        "only the user who uploaded a file can start a run with it; upload the file yourself",
+                    ));
+                }
                 let key = upload_key(task.tenant, upload);
                 if upload.bytes == 0 || !checked.insert(key) {
                     continue;

@@ -78,17 +78,18 @@ impl<'a> TaskService<'a> {
     #[must_use]
     pub fn visible_name_of_deleted(self, caller: &Caller, id: TaskId) -> Option<String> {
         self.access_service().require_readable(caller, id).ok()?;
-        self.name_of_deleted(caller.tenant(), id).ok()?
+        self.name_of_deleted(caller, id).ok()?
     }
 
     /// The name that a deleted task had at its last execution, while both are retained.
-    pub(crate) fn name_of_deleted(self, tenant: &str, id: TaskId) -> Result<Option<String>, ServiceError> {
-        let Some(tenant) = self.tenant_number(tenant) else { return Ok(None) };
+    pub(crate) fn name_of_deleted(self, caller: &Caller, id: TaskId) -> Result<Option<String>, ServiceError> {
+        let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(None) };
         let query = ExecutionQuery { task: Some(id), ..ExecutionQuery::newest(1) };
         let Some(last) = self.deps.read_models.executions(tenant, &query)?.items.pop() else {
             return Ok(None);
         };
-        Ok(self.stored_version(tenant, id, None, last.task_version)?.map(|version| version.definition.name))
+        let version = self.stored_version(tenant, id, None, last.task_version)?;
+        Ok(version.map(|version| caller.name_in(&version.definition).to_owned()))
     }
 
     /// One version of a task's definition, unless its event was pruned. `head` is none for a deleted task.

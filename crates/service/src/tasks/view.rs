@@ -7,6 +7,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::coming::Fires;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::name::HIDDEN_NAME;
 use escapement_domain::task::state::{LastExecution, PauseTerms, Phase, Task};
 use escapement_domain::timestamp::Timestamp;
 
@@ -23,6 +24,8 @@ use crate::error::ServiceError;
 pub struct TaskView {
     /// Its permanent id.
     pub id: TaskId,
+    /// Its name.
+    pub name: String,
     /// Its tenant.
     pub tenant: Arc<str>,
     /// Who created it.
@@ -53,8 +56,25 @@ pub struct TaskView {
     pub pending_timers: Option<(usize, Timestamp)>,
     /// Its definition.
     pub definition: Definition,
+    /// Whether that has masks in place of credentials, which the caller may not see.
+    pub is_masked: bool,
     /// Warnings about a definition that was just written.
     pub warnings: Vec<String>,
+}
+
+impl TaskView {
+    /// Refuses a copy of the definition that would have masks.
+    ///
+    /// # Errors
+    /// [`ServiceError::Forbidden`].
+    pub fn require_exact(&self) -> Result<(), ServiceError> {
+        if !self.is_masked {
+            return Ok(());
+        }
+        let reason = "this task has literal credentials, which only those who may change it can see, so you cannot copy \
+                      it; ask its owner to move them into secrets";
+        Err(ServiceError::Forbidden { reason: reason.into() })
+    }
 }
 
 impl TaskService<'_> {
@@ -83,7 +103,7 @@ impl TaskService<'_> {
     ///
     /// # Errors
     /// [`ServiceError::Broken`] if this version cannot decode the definition.
-    pub(crate) fn view_of(
+    pub(crate) async fn view_of(
         self,
         task: &Task,
         calendars: Vec<Arc<Calendar>>,
@@ -93,14 +113,15 @@ impl TaskService<'_> {
         let next_fire_at = if regular {
             task.next.filter(|_| task.phase() == Phase::Active)
         } else {
-            Fires::of(task, calendars)?.next()
+            // Finding the next time that calendars allow can take a long search.
+            let task = task.clone();
+            self.evaluate(caller, move || Fires::of(&task, calendars).map(|mut fires| fires.next())).await?
         };
         let mut definition = task.definition.open_definition()?;
-        if caller.may_change_task(task).is_err() {
-            conceal(&mut definition);
-        }
+        let is_masked = caller.may_change_task(task).is_err() && conceal(&mut definition);
         Ok(TaskView {
             id: task.id,
+            name: caller.name_of(task).unwrap_or(HIDDEN_NAME).to_owned(),
             tenant: caller.tenant().into(),
             owner: task.owner.clone(),
             version: task.version,
@@ -116,6 +137,7 @@ impl TaskService<'_> {
             no_loan_reason: self.no_loan_reason(task),
             pending_timers: task.rules.has_timers.then(|| self.pending_timers(task)).flatten(),
             definition,
+            is_masked,
             warnings: Vec::new(),
         })
     }

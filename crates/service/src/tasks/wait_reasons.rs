@@ -2,7 +2,7 @@
 
 use escapement_domain::execution::state::{Execution, Stage};
 use escapement_domain::extension::RequirementExtension;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::chains::WorkflowRun;
 use escapement_domain::replica::placement::{ConcurrencyLimit, WaitsFor};
@@ -16,11 +16,15 @@ use escapement_domain::words::Words as _;
 use escapement_domain::workflow::Plan;
 
 use super::hosts::obstacle;
+use crate::caller::Caller;
 
 /// Maximum open executions listed per task.
 const EXECUTIONS_MAX: usize = 100;
 const HELD: &str = "held until its task is resumed";
 const WAITING_FOR_APPROVAL: &str = "waiting for an approval";
+
+/// What an explanation calls an awaited task.
+type NameOf<'a> = &'a dyn Fn(TaskId) -> String;
 
 /// One reason for waiting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,8 +44,16 @@ impl Wait {
 }
 
 /// Lists what a task and its open executions are waiting for; `next` is its next fire time.
-pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now: Timestamp) -> Vec<Wait> {
-    let mut waits = vec![of_incomplete_date(task, replica).unwrap_or_else(|| of_phase(task, next, now))];
+pub(crate) fn waits(
+    caller: &Caller,
+    task: &Task,
+    next: Option<Timestamp>,
+    replica: &Replica,
+    now: Timestamp,
+) -> Vec<Wait> {
+    let name_of = |id| caller.name_by_id(replica, task.tenant, id);
+    let mut waits =
+        vec![of_incomplete_date(task, replica, &name_of).unwrap_or_else(|| of_phase(task, next, now))];
     if let Some((name, until)) = replica.closed_calendar(task) {
         let detail = format!("{}: manual starts are refused, and other work waits", frozen(name, until));
         waits.insert(0, Wait::of_task("calendar", detail));
@@ -63,7 +75,7 @@ pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now
         std::iter::once(*id).chain(replica.workflow_run(*id).into_iter().flat_map(WorkflowRun::open_steps))
     };
     let open = replica.open_executions_of(task).flat_map(with_steps).filter_map(|id| replica.execution(id));
-    waits.extend(open.take(EXECUTIONS_MAX).map(|open| of_execution(open, task, replica)));
+    waits.extend(open.take(EXECUTIONS_MAX).map(|open| of_execution(open, task, replica, &name_of)));
     if let Some((host, loan)) = replica.loan_of(task) {
         let end = if loan.recalled_at.is_some() { "it returns its recalled loan, or until " } else { "" };
         let detail =
@@ -76,13 +88,13 @@ pub(crate) fn waits(task: &Task, next: Option<Timestamp>, replica: &Replica, now
 }
 
 /// The successes that a join by date or a rerun lacks.
-fn of_incomplete_date(task: &Task, replica: &Replica) -> Option<Wait> {
+fn of_incomplete_date(task: &Task, replica: &Replica, name_of: NameOf<'_>) -> Option<Wait> {
     let rerun = replica.pending_rerun(task.tenant, task.id);
     let purpose = if rerun.is_some() { ", to go on with a rerun" } else { "" };
     let (date, lacking) = rerun.or_else(|| {
         replica.incomplete_date(task.tenant, task.id).filter(|_| task.phase() == Phase::Active)
     })?;
-    let names = Vec::from_iter(lacking.into_iter().map(|id| replica.name_of(task.tenant, id)));
+    let names = Vec::from_iter(lacking.into_iter().map(name_of));
     (!names.is_empty()).then(|| {
         Wait::of_task(
             "date",
@@ -163,7 +175,7 @@ fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
     }
 }
 
-fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
+fn of_execution(open: &Execution, task: &Task, replica: &Replica, name_of: NameOf<'_>) -> Wait {
     let next = match task.rules.overlap {
         _ if task.rules.has_timers => "timers fire regardless",
         Overlap::Skip if open.host().is_some() => "the next occurrence is skipped on this host while it runs",
@@ -174,7 +186,7 @@ fn of_execution(open: &Execution, task: &Task, replica: &Replica) -> Wait {
     };
     let step = open.binding.as_ref().and_then(|binding| binding.step.as_deref());
     let (reason, detail) = match &open.stage {
-        _ if let Some(wait) = before_queue(open, replica) => wait,
+        _ if let Some(wait) = before_queue(open, replica, name_of) => wait,
         Stage::Held if step.is_some() && open.host().is_none() => {
             ("approval", WAITING_FOR_APPROVAL.to_owned())
         }
@@ -271,10 +283,10 @@ pub(crate) fn behind_stalled_run(open: &Execution, replica: &Replica) -> Option<
 }
 
 /// The waits that the stage does not show: for a hold, a calendar, a delay or a key, and after a worker handed it back.
-fn before_queue(open: &Execution, replica: &Replica) -> Option<(&'static str, String)> {
+fn before_queue(open: &Execution, replica: &Replica, name_of: NameOf<'_>) -> Option<(&'static str, String)> {
     let options = open.options();
     match open.stage {
-        _ if let Some(awaited) = replica.awaited_by(open) => {
+        _ if let Some(awaited) = replica.awaited_by(open, name_of) => {
             let limit = open
                 .rules
                 .execution_timeout
@@ -410,9 +422,18 @@ pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, Stri
 }
 
 /// Explains what an open execution is waiting for; `None` if it is running.
-pub(crate) fn waiting_for(open: &Execution, replica: &Replica) -> Option<String> {
+pub(crate) fn waiting_for(caller: &Caller, open: &Execution, replica: &Replica) -> Option<String> {
+    explain_wait(open, replica, &|id| caller.name_by_id(replica, open.tenant, id))
+}
+
+/// Whether [`waiting_for`] has an explanation.
+pub(crate) fn is_waiting(open: &Execution, replica: &Replica) -> bool {
+    explain_wait(open, replica, &|id| id.to_string()).is_some()
+}
+
+fn explain_wait(open: &Execution, replica: &Replica, name_of: NameOf<'_>) -> Option<String> {
     match open.stage {
-        _ if let Some((_, detail)) = before_queue(open, replica) => Some(detail),
+        _ if let Some((_, detail)) = before_queue(open, replica, name_of) => Some(detail),
         Stage::Running(_) | Stage::RunningSteps { .. } => None,
         Stage::Held if open.id.is_step() && open.host().is_none() => Some(WAITING_FOR_APPROVAL.into()),
         Stage::Held => Some("waiting for an earlier execution of its task to end".into()),
@@ -423,11 +444,13 @@ pub(crate) fn waiting_for(open: &Execution, replica: &Replica) -> Option<String>
 
 /// Why an execution has not started, as a code and an explanation; `None` if it has, or if somebody chose the wait.
 pub(crate) fn unchosen_wait(open: &Execution, replica: &Replica) -> Option<(&'static str, String)> {
+    // A wait for a task is chosen, so its name is never needed.
+    let name_of = |id: TaskId| id.to_string();
     let wait = match open.stage {
         Stage::Running(_) | Stage::RunningSteps { .. } | Stage::Retrying { .. } => return None,
-        _ if let Some(wait) = before_queue(open, replica) => wait,
+        _ if let Some(wait) = before_queue(open, replica, &name_of) => wait,
         Stage::Held if open.id.is_step() && open.host().is_none() => return None,
-        Stage::Held => ("overlap", waiting_for(open, replica)?),
+        Stage::Held => ("overlap", explain_wait(open, replica, &name_of)?),
         Stage::Queued => queued(open, replica),
     };
     let chosen = ["wait", "delay", "held", "calendar", "tenant_paused", "queue_paused", "host_drained"];

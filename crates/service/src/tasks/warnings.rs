@@ -1,6 +1,8 @@
 //! The warnings about a definition. Every way of saving, `check` and `try` take them from [`definition_warnings`].
 
+use escapement_boxed::boxed;
 use escapement_documents::tasks::{Lint, Warning, named_warnings};
+use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_executor::ProcessRules;
 use escapement_security::secrets_named;
@@ -21,11 +23,20 @@ pub fn definition_warnings(definition: &Definition, node: Option<(&str, &Process
     found.concat()
 }
 
-impl TaskService<'_> {
+impl<'a> TaskService<'a> {
     /// Returns warnings about a definition.
-    #[must_use]
-    pub fn warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
-        let mut found = definition_warnings(definition, Some((caller.tenant(), &self.process_rules.get())));
+    #[boxed('a)]
+    pub async fn warnings(self, caller: &Caller, definition: &Definition) -> Vec<String> {
+        let rules = self.process_rules.get();
+        // These actions have no text that must be parsed.
+        let mut found =
+            if matches!(definition.action, Action::Http(_) | Action::Queue { .. } | Action::Builtin { .. }) {
+                definition_warnings(definition, Some((caller.tenant(), &rules)))
+            } else {
+                let definition = definition.clone();
+                let tenant = caller.tenant().to_owned();
+                self.evaluate(caller, move || definition_warnings(&definition, Some((&tenant, &rules)))).await
+            };
         let of_hosts = self.deps.machine.read(|replica| host_warnings(caller.tenant(), definition, replica));
         found.extend(Lint::Hosts.each(of_hosts));
 

@@ -115,7 +115,7 @@ impl<'a> TestResultService<'a> {
     ) -> Result<Vec<(String, Vec<String>)>, ServiceError> {
         let mut tested = Vec::new();
         for task in tasks.iter().take(REPORT_CANDIDATES_MAX) {
-            let name = || self.workflow_service().task_name(caller.tenant(), *task);
+            let name = || self.access_service().visible_name(caller, *task);
             tested.extend(self.has_results(caller, *task).then(name).flatten().map(|name| (*task, name)));
             tokio::task::coop::consume_budget().await;
         }

@@ -267,9 +267,8 @@ async fn a_local_read_has_the_results_that_the_state_has() {
 #[actix_web::test]
 async fn a_trend_loads_nothing_before_its_turn() {
     let (node, ada, task) = node_with_lagging_read_models().await;
-    let service = &node.service;
+    let service = &node.service.with_threads();
     node.projections.wait_folded(node.machine.applied()).await.expect("folded");
-    service.validate_in_background();
     let turns: Vec<_> =
         std::iter::from_fn(|| service.take_turn(&ada, LargeRead::Tests).now_or_never()).collect();
     assert!(service.take_turn(&caller("bob", "globex", &[]), LargeRead::Tests).now_or_never().is_some());

@@ -10,7 +10,8 @@ use escapement_actors::ports::{
 };
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Command, Origin, Request};
-use escapement_domain::identifier::{ExecutionId, NodeId};
+use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_domain::task::parameter_kinds::Upload;
 use futures::future::{BoxFuture, ready};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
@@ -18,19 +19,24 @@ use parking_lot::Mutex;
 
 use super::{NOW, TestLog, TestNode, TestOutputs, WORKER};
 use crate::agents::gateway::GatewayDependencies;
+use crate::limits::reservations::{ClusterReservations, LocalReservations, Reservation};
 use crate::read_models::{
     HistoryError, LineStream, OutputCursor, OutputLine, OutputPage, OutputQuery, Outputs,
 };
+use crate::shards::StoredFile;
 
 #[derive(Clone, Default)]
 pub(super) struct MemoryArtifacts(Arc<Mutex<BTreeMap<ArtifactKey, Vec<u8>>>>);
 
-struct Writer(MemoryArtifacts, ArtifactKey);
+struct Writer {
+    store: MemoryArtifacts,
+    key: ArtifactKey,
+    content: Vec<u8>,
+}
 
 impl ArtifactStore for MemoryArtifacts {
     fn create(&self, key: ArtifactKey) -> Box<dyn ArtifactWriter> {
-        self.0.lock().insert(key, Vec::new());
-        Box::new(Writer(self.clone(), key))
+        Box::new(Writer { store: self.clone(), key, content: Vec::new() })
     }
 
     fn read(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
@@ -38,17 +44,40 @@ impl ArtifactStore for MemoryArtifacts {
         let bytes = self.0.lock().get(&range.key).map(|all| all[from..][..range.bytes as usize].to_vec());
         ready(bytes.ok_or(ArtifactReadError::Gone(range.node))).boxed()
     }
+
+    fn uploads(&self, tenant: TenantId) -> BoxFuture<'static, io::Result<Vec<ArtifactKey>>> {
+        let is_upload =
+            |key: &ArtifactKey| key.tenant == tenant && Upload::bytes_of_token(key.token).is_some();
+        ready(Ok(self.0.lock().keys().copied().filter(is_upload).collect())).boxed()
+    }
 }
 
 impl ArtifactWriter for Writer {
     fn write(&mut self, bytes: Vec<u8>) -> BoxFuture<'_, io::Result<()>> {
-        let Self(MemoryArtifacts(stored), key) = self;
-        stored.lock().entry(*key).or_default().extend(bytes);
+        self.content.extend(bytes);
         ready(Ok(())).boxed()
     }
 
     fn finish(self: Box<Self>) -> BoxFuture<'static, io::Result<()>> {
+        let key = self.key;
+        self.finish_as(key)
+    }
+
+    fn finish_as(self: Box<Self>, key: ArtifactKey) -> BoxFuture<'static, io::Result<()>> {
+        let Self { store, content, .. } = *self;
+        store.0.lock().insert(key, content);
         ready(Ok(())).boxed()
+    }
+}
+
+/// A test node has no peers.
+impl ClusterReservations for LocalReservations {
+    fn local(&self) -> &LocalReservations {
+        self
+    }
+
+    fn of_peers(&self, _: TenantId) -> BoxFuture<'_, Vec<Reservation>> {
+        ready(Vec::new()).boxed()
     }
 }
 
@@ -96,6 +125,19 @@ impl Outputs for OutputsWithArtifacts {
     fn read_artifacts(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>> {
         self.1.read(range)
     }
+
+    /// Only a start with a file needs a member, to find a majority that has it.
+    fn nodes(&self) -> Vec<NodeId> {
+        let has_uploads = self.1.0.lock().keys().any(|key| Upload::bytes_of_token(key.token).is_some());
+        Vec::from_iter(has_uploads.then_some(WORKER.0))
+    }
+
+    fn extents(&self, _: NodeId, files: Vec<StoredFile>, _: bool) -> BoxFuture<'_, Option<Vec<u32>>> {
+        let stored = self.1.0.lock();
+        let has =
+            |file: &StoredFile| matches!(file, StoredFile::Artifacts(key, _) if stored.contains_key(key));
+        ready(Some(files.iter().map(|file| u32::from(has(file))).collect())).boxed()
+    }
 }
 
 /// Commits the requests of a batch, which say where output is stored.
@@ -119,6 +161,7 @@ impl TestNode {
             node: WORKER.0,
             output: self.projections.output().clone(),
             artifacts: Some(Arc::new(self.artifacts.clone())),
+            reservations: Arc::new(LocalReservations::default()),
         });
     }
 }

@@ -306,7 +306,7 @@ impl<'a> WorkerService<'a> {
                 return Ok(None);
             }
         };
-        let task_name = self.workflow_service().task_name(caller.tenant(), execution.task);
+        let task_name = self.names_for(caller).of_leased_job(execution.task);
         Ok(Some(Job {
             execution,
             task_name,

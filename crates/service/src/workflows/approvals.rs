@@ -165,7 +165,7 @@ impl WaitingApproval {
             id: open.id,
             run,
             task: open.task,
-            task_name: whole.definition.header().ok()?.name.to_owned(),
+            task_name: caller.name_in_version(task, &whole.definition)?.to_owned(),
             task_version: whole.task_version,
             step: planned.name.clone(),
             description: planned.step.extension.description.clone(),

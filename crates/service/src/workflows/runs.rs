@@ -356,10 +356,9 @@ impl<'a> WorkflowService<'a> {
         // A manually started step has no predecessors in the run that it starts.
         links.insert(first_task, None);
         let status = self.status_of(&rows);
-        let tenant_name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned());
         let step = |task: TaskId| StepView {
             task,
-            name: tenant_name.as_deref().and_then(|tenant| self.task_name(tenant, task)),
+            name: self.access_service().visible_name(caller, task),
             row: rows.last.get(&task).cloned(),
             after: links.get(&task).cloned().flatten().map_or_else(Vec::new, |after| after.tasks.clone()),
         };
@@ -373,13 +372,6 @@ impl<'a> WorkflowService<'a> {
             finished_at: finished.filter(|_| status != RunStatus::Running),
             steps: in_order(&links).into_iter().filter(is_visible).map(step).collect(),
         })
-    }
-
-    /// The current name of a tenant's task, unless it was deleted. It checks no scope: for a task that the caller has
-    /// not read, use `AccessService::visible_name`.
-    #[must_use]
-    pub fn task_name(self, tenant: &str, task: TaskId) -> Option<String> {
-        Some(self.task_service().find_task(tenant, task)?.definition.header().ok()?.name.to_owned())
     }
 
     fn recalled(self, rows: &RunExecutions, as_of: u64) -> Result<RecalledRun, ServiceError> {

@@ -185,7 +185,8 @@ impl<'a> WorkflowService<'a> {
         }
         let plan = self.plan_of(&row).await?;
         let steps = self.steps_of(caller, &row, plan.as_deref()).await?;
-        Ok(Some(WorkflowView { task_name: self.task_name(caller.tenant(), row.task), row, steps }))
+        let task_name = self.access_service().visible_name(caller, row.task);
+        Ok(Some(WorkflowView { task_name, row, steps }))
     }
 
     /// Cancels a run of a workflow or chain. A workflow's `always` steps still run.

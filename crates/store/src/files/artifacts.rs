@@ -79,6 +79,8 @@ struct Inner {
     unarchived: Mutex<BTreeSet<Index>>,
     /// The key file as it was last uploaded; `None` if this node has no artifacts to decrypt.
     archived_keys: Mutex<Option<Vec<u8>>>,
+    /// The complete uploads of each tenant, so that a quota is checked without listing the folder.
+    uploads: Mutex<BTreeMap<TenantId, BTreeSet<ArtifactKey>>>,
 }
 
 /// The fields in the name of an index file.
@@ -217,8 +219,8 @@ impl DiskArtifacts {
     /// # Errors
     /// Any disk error.
     pub fn open(options: ArtifactStoreOptions) -> io::Result<Self> {
-        let (archives, peer_keys, unarchived, archived_keys) = Default::default();
-        let inner = Inner { options, archives, peer_keys, unarchived, archived_keys };
+        let (archives, peer_keys, unarchived, archived_keys, uploads) = Default::default();
+        let inner = Inner { options, archives, peer_keys, unarchived, archived_keys, uploads };
         let names = names(&inner.options.data)?;
         let indexes: Vec<Index> = names.iter().filter_map(|name| Index::parse(name)).collect();
         let by_stem: BTreeMap<String, Index> =
@@ -229,6 +231,7 @@ impl DiskArtifacts {
                 None => remove_if_present(&inner.options.data.join(FOLDER).join(name))?,
             }
         }
+        indexes.iter().for_each(|index| inner.count_if_upload(index.key));
         *inner.archived_keys.lock() = (!indexes.is_empty()).then(Vec::new);
         Ok(Self(Arc::new(inner)))
     }
@@ -295,6 +298,12 @@ impl Inner {
         Ok(Some(archive))
     }
 
+    fn count_if_upload(&self, key: ArtifactKey) {
+        if Upload::bytes_of_token(key.token).is_some() {
+            self.uploads.lock().entry(key.tenant).or_default().insert(key);
+        }
+    }
+
     fn queue_for_archive(&self, index: Index) {
         if self.options.archive.is_some() {
             self.unarchived.lock().insert(index);
@@ -331,6 +340,9 @@ impl Inner {
 
     fn remove_local(&self, index: Index) -> io::Result<()> {
         self.unarchived.lock().remove(&index);
+        if let Some(uploads) = self.uploads.lock().get_mut(&index.key.tenant) {
+            uploads.remove(&index.key);
+        }
         index.segment_files().try_for_each(|file| remove_if_present(&self.path(&file)))
     }
 
@@ -402,8 +414,8 @@ impl ArtifactStore for DiskArtifacts {
     }
 
     fn uploads(&self, tenant: TenantId) -> BoxFuture<'static, io::Result<Vec<ArtifactKey>>> {
-        let inner = self.0.clone();
-        Box::pin(in_background(move || stored_uploads(&inner.options.data, tenant)))
+        let keys = self.0.uploads.lock().get(&tenant).into_iter().flatten().copied().collect();
+        Box::pin(async { Ok(keys) })
     }
 }
 
@@ -425,10 +437,31 @@ impl ArtifactWriter for BackgroundWriter {
         })
     }
 
+    fn take_back(&mut self, bytes: u64) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let mut writer = self.take()?;
+            self.0 = Some(in_background(move || writer.take_back(bytes).map(|()| writer)).await?);
+            Ok(())
+        })
+    }
+
     fn finish(mut self: Box<Self>) -> BoxFuture<'static, io::Result<()>> {
         Box::pin(async move {
             let writer = self.take()?;
             in_background(move || writer.finish()).await
+        })
+    }
+
+    fn finish_as(mut self: Box<Self>, key: ArtifactKey) -> BoxFuture<'static, io::Result<()>> {
+        Box::pin(async move {
+            let mut source = self.take()?;
+            let mut target = source.sibling(key);
+            // One segment at a time, because other files wait for the same thread.
+            for segment in 0..source.segments() {
+                let moving = move || source.move_segment(segment, &mut target).map(|()| (source, target));
+                (source, target) = in_background(moving).await?;
+            }
+            in_background(move || source.finish_in(target)).await
         })
     }
 }

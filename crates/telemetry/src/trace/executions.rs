@@ -273,8 +273,9 @@ impl EndedSpan {
             None => {
                 let stored = replica.task(tenant, task);
                 let heading = stored.and_then(|task| task.definition.header().ok());
-                attributes
-                    .extend(heading.map(|heading| text("escapement.task.name", heading.name.to_owned())));
+                attributes.extend(
+                    heading.map(|heading| text("escapement.task.name", heading.unscoped_name().to_owned())),
+                );
                 let tenant = replica.tenant_name(tenant);
                 attributes.extend(tenant.map(|tenant| text("escapement.tenant", tenant.to_string())));
                 attributes.extend(open.step.as_deref().map(|step| text("escapement.step", step.to_owned())));

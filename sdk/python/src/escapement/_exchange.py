@@ -56,7 +56,7 @@ class Exchange:
         if token := self.connection.token():
             self.headers["Authorization"] = f"Bearer {token}"
         silence = STREAM_SILENCE_SECONDS_MAX if self.stream else _poll_seconds(self.call)
-        if self.headers.get("Content-Type", "").startswith("multipart/"):
+        if self.headers.get("Content-Type", "").startswith(("multipart/", "application/octet-stream")):
             silence = UPLOAD_SILENCE_SECONDS_MAX
         timeout = httpx.Timeout(self.connection.timeout, read=self.connection.timeout + silence)
         return httpx.Request(

@@ -139,9 +139,17 @@ class Operations:
         return Call("POST", "/api/api-keys", body=body)
 
     @Operation
-    def revoke_api_key(self, name: str, *, idempotency_key: str | None = None) -> Call[None]:
-        """Revokes an API key."""
-        return Call("DELETE", "/api/api-keys/{name}", {"name": name}, headers={"Idempotency-Key": idempotency_key})
+    def revoke_api_key(self, name: str, *, stop_tasks: bool | None = None,
+        idempotency_key: str | None = None) -> Call[None]:
+        """Revokes an API key. If it owns tasks, give them another owner first, or set `stop_tasks`."""
+        return Call("DELETE", "/api/api-keys/{name}", {"name": name}, query={"stop_tasks": stop_tasks},
+            headers={"Idempotency-Key": idempotency_key})
+
+    @Operation
+    def rotate_api_key(self, name: str, body: m.WantedRotation | None = None) -> Call[m.NewApiKey]:
+        """Gives an API key a new secret, which is returned only once. The key keeps its roles, grants and tasks, and is
+        no longer suspended. Its previous secret stays valid for the overlap, unless the key was suspended."""
+        return Call("POST", "/api/api-keys/{name}/rotate", {"name": name}, body=body)
 
     @Operation
     def list_approvals(self, *, task_id: str | None = None, run_id: str | None = None, limit: int | None = None,
@@ -367,6 +375,12 @@ class Operations:
         return Call("GET", "/api/cluster/status")
 
     @Operation
+    def confirm_api_keys(self, body: m.KeysToConfirm, *, idempotency_key: str | None = None) -> Call[None]:
+        """Lets suspended API keys work again with the secrets that they have. Keys are suspended after a restore or an
+        import, and when the user who created or rotated them is disabled."""
+        return Call("POST", "/api/confirmed-api-keys", headers={"Idempotency-Key": idempotency_key}, body=body)
+
+    @Operation
     def list_dead_letters(self, *, task_id: str | None = None, status: str | None = None, from_: str | None = None,
         to: str | None = None, param: list[str] | None = None, error: str | None = None, cause: str | None = None,
         limit: int | None = None, cursor: str | None = None, consistency: str | None = None) -> Call[m.ListExecution]:
@@ -392,12 +406,13 @@ class Operations:
     @Operation
     def disable_user(self, body: m.UserToDisable, *, idempotency_key: str | None = None) -> Call[None]:
         """Disables a user by the `sub` of their tokens. Their tokens are rejected, and occurrences of the tasks they
-        own are skipped. `GET /api/owners/{name}/tasks` lists those tasks."""
+        own are skipped. `GET /api/owners/{name}/tasks` lists those tasks. The API keys that they have created or
+        rotated are suspended, except for `keep_keys`; the tasks of those keys go on."""
         return Call("POST", "/api/disabled-users", headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
     def enable_user(self, name: str, *, idempotency_key: str | None = None) -> Call[None]:
-        """Re-enables a user."""
+        """Re-enables a user, and the API keys that were suspended with them."""
         return Call("DELETE", "/api/disabled-users/{name}", {"name": name},
             headers={"Idempotency-Key": idempotency_key})
 

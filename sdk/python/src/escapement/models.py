@@ -38,7 +38,9 @@ AlertDefinition = TypedDict("AlertDefinition", {"above": NotRequired[float | Non
 AlertTrial = TypedDict("AlertTrial", {"from": str, "items": "list[PastAlert]", "to": str})
 ApiKey = TypedDict("ApiKey", {"calls": list[str], "created_at": str, "created_by": str, "expires_at": str | None,
     "host_labels": NotRequired[dict[str, str]], "labels": dict[str, str], "last_used_at": str | None, "name": str,
-    "queues": list[str], "roles": list[str]})
+    "overlap_until": NotRequired[str | None], "queues": list[str], "roles": list[str],
+    "rotated_at": NotRequired[str | None], "rotated_by": NotRequired[str | None],
+    "suspended_with": NotRequired[list[str]], "unconfirmed": NotRequired[bool]})
 Approval = TypedDict("Approval", {"artifacts": "list[ApprovalArtifact]", "description": NotRequired[str | None],
     "digest": str, "digests": "ApprovalDigests", "expires_at": str | None, "hold": NotRequired["TaskHold"], "id": str,
     "later_steps": list[str], "not_requester": bool, "parameters": dict[str, Any], "requested_at": str,
@@ -123,12 +125,12 @@ CompletionReport = TypedDict("CompletionReport", {"error": NotRequired[str | Non
 CompletionWithFiles = TypedDict("CompletionWithFiles", {"artifact": NotRequired[list[str] | None], "completion": str,
     "junit": NotRequired[list[str] | None]})
 ContainerAction = TypedDict("ContainerAction", {"artifacts": NotRequired[list[str]], "command": NotRequired[list[str]],
-    "entrypoint": NotRequired[list[str]], "env": NotRequired[dict[str, str]], "image": str,
-    "interpreter": NotRequired[list[str]], "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None],
-    "kubernetes": NotRequired["KubernetesJob | None"], "limits": NotRequired["Limits"],
-    "mounts": NotRequired["list[ContainerMount]"], "path": NotRequired[list[str]], "pull": NotRequired["ImagePull"],
-    "script": NotRequired[str | None], "type": Literal['container'], "uses": NotRequired[str | None],
-    "with": NotRequired[dict[str, Any] | None]})
+    "credentials": NotRequired[list[str]], "entrypoint": NotRequired[list[str]], "env": NotRequired[dict[str, str]],
+    "image": str, "interpreter": NotRequired[list[str]], "junit": NotRequired[str | None],
+    "kill_grace": NotRequired[str | None], "kubernetes": NotRequired["KubernetesJob | None"],
+    "limits": NotRequired["Limits"], "mounts": NotRequired["list[ContainerMount]"], "path": NotRequired[list[str]],
+    "pull": NotRequired["ImagePull"], "script": NotRequired[str | None], "secrets_in_artifacts": NotRequired[list[str]],
+    "type": Literal['container'], "uses": NotRequired[str | None], "with": NotRequired[dict[str, Any] | None]})
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
     "pending_timers": NotRequired[int], "queue_depth": int, "running": int, "workers": int})
@@ -230,7 +232,7 @@ HookDelivery = TypedDict("HookDelivery", {"detail": str, "event": "Published | N
 HttpAction = TypedDict("HttpAction", {"base_url": NotRequired[str | None], "body": NotRequired[Any],
     "completion": NotRequired["Completion | FormerCompletion"], "headers": NotRequired[dict[str, str]],
     "heartbeat_timeout": NotRequired[str | None], "junit": NotRequired[bool], "method": NotRequired[str],
-    "type": Literal['http'], "url": str})
+    "secrets_in_artifacts": NotRequired[list[str]], "type": Literal['http'], "url": str})
 ImportStep = TypedDict("ImportStep", {"again": NotRequired[bool | None], "epoch": NotRequired[int | None], "step": str})
 Incident = TypedDict("Incident", {"acknowledged_by": str | None, "acknowledged_until": str | None, "count": int,
     "escalation_step": int, "event": str, "execution_id": str | None, "kind": str, "number": int, "reason": str,
@@ -243,6 +245,7 @@ IntervalTrigger = TypedDict("IntervalTrigger", {"anchor": NotRequired[str | None
 JoinToken = TypedDict("JoinToken", {"expires_at": str, "id": str, "labels": dict[str, str], "names": list[str],
     "uses": int})
 JoinedAgent = TypedDict("JoinedAgent", {"name": str, "tenant": str})
+KeysToConfirm = TypedDict("KeysToConfirm", {"names": list[str]})
 KubernetesJob = TypedDict("KubernetesJob", {"namespace": NotRequired[str | None], "resources": NotRequired[Any],
     "template": NotRequired[Any]})
 LastExecution = TypedDict("LastExecution", {"finished_at": str, "id": str, "scheduled_at": str, "status": "Status"})
@@ -382,7 +385,9 @@ Monitor = TypedDict("Monitor", {"expected_at": str | None, "grace": str, "id": s
 MoveTarget = TypedDict("MoveTarget", {"to": str})
 NewApiKey = TypedDict("NewApiKey", {"calls": list[str], "created_at": str, "created_by": str, "expires_at": str | None,
     "host_labels": NotRequired[dict[str, str]], "labels": dict[str, str], "last_used_at": str | None, "name": str,
-    "queues": list[str], "roles": list[str], "token": str})
+    "overlap_until": NotRequired[str | None], "queues": list[str], "roles": list[str],
+    "rotated_at": NotRequired[str | None], "rotated_by": NotRequired[str | None],
+    "suspended_with": NotRequired[list[str]], "unconfirmed": NotRequired[bool], "token": str})
 NewJoinToken = TypedDict("NewJoinToken", {"expires_at": str, "id": str, "labels": dict[str, str], "names": list[str],
     "uses": int, "token": str})
 NewNode = TypedDict("NewNode", {"api": str, "id": int, "peer": str})
@@ -441,11 +446,11 @@ Problem = TypedDict("Problem", {"code": str, "correlation_id": str, "detail": st
     "subcode": NotRequired[str], "title": str, "type": str})
 ProblemRemedy = TypedDict("ProblemRemedy", {"command": str, "purpose": str})
 ProcessAction = TypedDict("ProcessAction", {"args": NotRequired[list[str]], "artifacts": NotRequired[list[str]],
-    "directory": NotRequired[str | None], "env": NotRequired[dict[str, str]], "interpreter": NotRequired[list[str]],
-    "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None], "limits": NotRequired["Limits"],
-    "path": NotRequired[list[str]], "program": str, "script": NotRequired[str | None], "stdin": NotRequired[str | None],
-    "type": Literal['process'], "user": NotRequired[str | None], "uses": NotRequired[str | None],
-    "with": NotRequired[dict[str, Any] | None]})
+    "credentials": NotRequired[list[str]], "directory": NotRequired[str | None], "env": NotRequired[dict[str, str]],
+    "interpreter": NotRequired[list[str]], "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None],
+    "limits": NotRequired["Limits"], "path": NotRequired[list[str]], "program": str, "script": NotRequired[str | None],
+    "secrets_in_artifacts": NotRequired[list[str]], "stdin": NotRequired[str | None], "type": Literal['process'],
+    "user": NotRequired[str | None], "uses": NotRequired[str | None], "with": NotRequired[dict[str, Any] | None]})
 ProgramChannel = TypedDict("ProgramChannel", {"args": NotRequired[list[str]], "program": str,
     "type": Literal['program']})
 Progress = TypedDict("Progress", {"message": str, "percent": int})
@@ -560,7 +565,7 @@ Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]
     "hosts": NotRequired["TaskHosts | None"], "id": str, "inputs": NotRequired[dict[str, str]],
     "jitter": NotRequired[str], "keep_artifacts": NotRequired[str | None], "keep_executions": NotRequired[str | None],
     "kind": NotRequired["Kind"], "labels": NotRequired[dict[str, str]], "last_execution": "LastExecution | None",
-    "loan": NotRequired["TaskLoan | None"], "lost_after": NotRequired[str | None],
+    "loan": NotRequired["TaskLoan | None"], "lost_after": NotRequired[str | None], "masked": NotRequired[bool],
     "max_concurrent": NotRequired[int | None], "max_runs": NotRequired[int | None], "misfire": NotRequired["Misfire"],
     "name": str, "next_fire_at": str | None, "next_timer_at": NotRequired[str | None],
     "no_loan_reason": NotRequired[str | None], "notify": NotRequired[list[str]], "offline": NotRequired[str | None],
@@ -602,7 +607,7 @@ TaskPlan = TypedDict("TaskPlan", {"change": "Change", "task": "TaskDefinition", 
 TaskScope = TypedDict("TaskScope", {"kinds": NotRequired[list[str]], "labels": NotRequired[dict[str, str]],
     "names": NotRequired[list[str]], "opt_in": NotRequired[bool]})
 TaskVersion = TypedDict("TaskVersion", {"at": str, "by": str, "changed": list[str] | None,
-    "definition": "TaskDefinition", "version": int})
+    "definition": "TaskDefinition", "masked": NotRequired[bool], "version": int})
 TaskWorkspace = TypedDict("TaskWorkspace", {"depth": NotRequired[int | None], "git": NotRequired[str | None],
     "known_hosts": NotRequired[str | None], "lfs": NotRequired[bool | None], "ref": NotRequired[str | None],
     "ssh_key": NotRequired[str | None], "submodules": NotRequired[bool | None], "token": NotRequired[str | None]})
@@ -662,7 +667,7 @@ UnstartedTask = TypedDict("UnstartedTask", {"execution_id": str, "reason": str, 
     "task_name": str | None})
 UpcomingFire = TypedDict("UpcomingFire", {"at": str, "kind": "Kind", "name": str, "task_id": str})
 UploadedFile = TypedDict("UploadedFile", {"bytes": int, "name": str, "sha256": str, "upload": str})
-UserToDisable = TypedDict("UserToDisable", {"subject": str})
+UserToDisable = TypedDict("UserToDisable", {"keep_keys": NotRequired[list[str]], "subject": str})
 Wait = TypedDict("Wait", {"detail": str, "execution_id": str | None, "reason": str})
 WantedAgentLabels = TypedDict("WantedAgentLabels", {"labels": dict[str, str]})
 WantedApiKey = TypedDict("WantedApiKey", {"calls": NotRequired[list[str]], "expires_in": NotRequired[str | None],
@@ -675,6 +680,8 @@ WantedJoinToken = TypedDict("WantedJoinToken", {"expires": NotRequired[str | Non
     "labels": NotRequired[dict[str, str]], "names": NotRequired[list[str]], "uses": NotRequired[int | None]})
 WantedLegalHold = TypedDict("WantedLegalHold", {"reason": str, "task_id": NotRequired[str | None]})
 WantedOwner = TypedDict("WantedOwner", {"owner": str})
+WantedRotation = TypedDict("WantedRotation", {"expires_in": NotRequired[str | None],
+    "overlap": NotRequired[str | None]})
 WantedTestExemption = TypedDict("WantedTestExemption", {"case": NotRequired[str | None], "reason": str,
     "run": NotRequired[str | None], "until": NotRequired[str | None]})
 WebhookChannel = TypedDict("WebhookChannel", {"secret": NotRequired[str | None], "type": Literal['webhook'],

@@ -380,10 +380,31 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * Revokes an API key.
+         * Revokes an API key. If it owns tasks, give them another owner first, or set `stop_tasks`.
          * @description Requires `tokens.manage` (granted by the role `admin`).
          */
         delete: operations["revoke_api_key"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/api-keys/{name}/rotate": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Gives an API key a new secret, which is returned only once. The key keeps its roles, grants and tasks, and is no longer
+         *     suspended. Its previous secret stays valid for the overlap, unless the key was suspended.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        post: operations["rotate_api_key"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -1076,6 +1097,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/confirmed-api-keys": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Lets suspended API keys work again with the secrets that they have. Keys are suspended after a restore or an import, and
+         *     when the user who created or rotated them is disabled.
+         * @description Requires `tokens.manage` (granted by the role `admin`).
+         */
+        post: operations["confirm_api_keys"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/dead-letters": {
         parameters: {
             query?: never;
@@ -1131,7 +1173,8 @@ export interface paths {
         put?: never;
         /**
          * Disables a user by the `sub` of their tokens. Their tokens are rejected, and occurrences of the tasks they
-         *     own are skipped. `GET /api/owners/{name}/tasks` lists those tasks.
+         *     own are skipped. `GET /api/owners/{name}/tasks` lists those tasks. The API keys that they have created or rotated are
+         *     suspended, except for `keep_keys`; the tasks of those keys go on.
          * @description Requires `tokens.manage` (granted by the role `admin`).
          */
         post: operations["disable_user"];
@@ -1152,7 +1195,7 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * Re-enables a user.
+         * Re-enables a user, and the API keys that were suspended with them.
          * @description Requires `tokens.manage` (granted by the role `admin`).
          */
         delete: operations["enable_user"];
@@ -3002,7 +3045,7 @@ export interface paths {
         /**
          * Stores a file for a parameter of `type: file`.
          * @description The body is the file, of at most 64 MiB. Give the response as the parameter's value to a start of this task, within
-         *     12 hours.
+         *     12 hours. The `Content-Length` is reserved in the tenant's quota first; without one, up to 64 MiB are.
          *
          *     Requires `tasks.operate` (granted by the role `operator`); for the caller's own tasks, `tasks.operate-own` (granted by the role `editor`).
          */
@@ -4211,10 +4254,20 @@ export interface components {
             last_used_at: string | null;
             /** @description The name. */
             name: string;
+            /** @description When its previous secret ends or has ended; omitted if the rotation had no overlap. */
+            overlap_until?: string | null;
             /** @description The queues to which it is limited. */
             queues: string[];
             /** @description The key's roles. */
             roles: string[];
+            /** @description When the key last got a new secret; omitted if it never did. */
+            rotated_at?: string | null;
+            /** @description Who rotated it then. */
+            rotated_by?: string | null;
+            /** @description The disabled users with whom it is suspended; omitted if there are none. */
+            suspended_with?: string[];
+            /** @description Whether it is suspended until it is confirmed, because its tenant was restored or imported; omitted if not. */
+            unconfirmed?: boolean;
         };
         /** @description A step of a workflow that waits for a person, and what a decision on it covers. */
         Approval: {
@@ -5073,6 +5126,8 @@ export interface components {
             artifacts?: string[];
             /** @description The command and its arguments. Default: the image's. */
             command?: string[];
+            /** @description The inputs of that step that are masked as credentials, besides those that a standard step declares. */
+            credentials?: string[];
             /** @description Replaces the image's entry point, and with it the image's command. */
             entrypoint?: string[];
             /** @description Environment variables to set in addition to the scheduler's own. A value is a single line. */
@@ -5104,6 +5159,8 @@ export interface components {
              *     which stops at the first failure, and at a variable that nothing sets.
              */
             script?: string | null;
+            /** @description The secrets that its artifacts may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused. */
+            secrets_in_artifacts?: string[];
             /**
              * @description discriminator enum property added by openapi-typescript
              * @enum {string}
@@ -6152,6 +6209,8 @@ export interface components {
             junit?: boolean;
             /** @description The HTTP method. Default: `POST`. */
             method?: string;
+            /** @description The secrets that the files that the target uploads may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused. */
+            secrets_in_artifacts?: string[];
             /**
              * @description discriminator enum property added by openapi-typescript
              * @enum {string}
@@ -6323,6 +6382,16 @@ export interface components {
             name: string;
             /** @description The tenant of its join token. */
             tenant: string;
+        };
+        /** @description The suspended API keys to confirm. */
+        KeysToConfirm: {
+            /**
+             * @description Their names.
+             * @example [
+             *       "ci"
+             *     ]
+             */
+            names: string[];
         };
         /**
          * @description The kind of work that a task does.
@@ -6851,10 +6920,20 @@ export interface components {
                 last_used_at: string | null;
                 /** @description The name. */
                 name: string;
+                /** @description When its previous secret ends or has ended; omitted if the rotation had no overlap. */
+                overlap_until?: string | null;
                 /** @description The queues to which it is limited. */
                 queues: string[];
                 /** @description The key's roles. */
                 roles: string[];
+                /** @description When the key last got a new secret; omitted if it never did. */
+                rotated_at?: string | null;
+                /** @description Who rotated it then. */
+                rotated_by?: string | null;
+                /** @description The disabled users with whom it is suspended; omitted if there are none. */
+                suspended_with?: string[];
+                /** @description Whether it is suspended until it is confirmed, because its tenant was restored or imported; omitted if not. */
+                unconfirmed?: boolean;
             }[];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor?: string | null;
@@ -7928,6 +8007,8 @@ export interface components {
                 changed: string[] | null;
                 /** @description The definition. Credentials are masked for callers who may not change the task. */
                 definition: components["schemas"]["TaskDefinition"];
+                /** @description Present if the definition has `***` in place of credentials, because the caller may not change the task. */
+                masked?: boolean;
                 /**
                  * Format: int32
                  * @description The version, starting at 1.
@@ -8354,7 +8435,7 @@ export interface components {
              */
             to: string;
         };
-        /** @description A newly created API key. */
+        /** @description An API key with a new secret. */
         NewApiKey: components["schemas"]["ApiKey"] & {
             /**
              * @description The key itself. It is returned only this once.
@@ -8918,6 +8999,8 @@ export interface components {
              *     ]
              */
             artifacts?: string[];
+            /** @description The inputs of that step that are masked as credentials, besides those that a standard step declares. */
+            credentials?: string[];
             /**
              * @description Its working directory, which must exist and is never deleted: an absolute path, `~` for its `HOME`,
              *     `~/PATH`, or a path below its workspace. Default: the workspace, or a temporary directory.
@@ -8947,6 +9030,8 @@ export interface components {
              *     which stops at the first failure, and at a variable that nothing sets.
              */
             script?: string | null;
+            /** @description The secrets that its artifacts may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused. */
+            secrets_in_artifacts?: string[];
             /** @description Written to its standard input. */
             stdin?: string | null;
             /**
@@ -9210,7 +9295,8 @@ export interface components {
             /**
              * Format: int64
              * @description Maximum size of the tenant's events on a node's disk, in bytes. Beyond it, tasks cannot be created
-             *     or changed and events cannot be published. An uploaded file must fit beside them and the earlier uploads.
+             *     or changed and events cannot be published. An uploaded file must fit beside them and the other uploads.
+             *     A request may have a size such as `10GiB`.
              */
             stored_bytes?: number | null;
             /**
@@ -9234,7 +9320,7 @@ export interface components {
             open_executions: number;
             /**
              * Format: int64
-             * @description The size of the tenant's events on the responding node's disk, in bytes.
+             * @description The size of the tenant's events and uploaded files on the responding node's disk, in bytes.
              */
             stored_bytes: number;
             /**
@@ -10040,6 +10126,8 @@ export interface components {
              *     attempt outlive the restart of its node, except under the packaged service. Default: `10m` with `hosts`.
              */
             lost_after?: string | null;
+            /** @description Present if the definition has `***` in place of credentials, because the caller may not change the task. */
+            masked?: boolean;
             /**
              * Format: int32
              * @description How many of its executions may run at once. Further ones wait in the queue.
@@ -10435,6 +10523,8 @@ export interface components {
             changed: string[] | null;
             /** @description The definition. Credentials are masked for callers who may not change the task. */
             definition: components["schemas"]["TaskDefinition"];
+            /** @description Present if the definition has `***` in place of credentials, because the caller may not change the task. */
+            masked?: boolean;
             /**
              * Format: int32
              * @description The version, starting at 1.
@@ -10975,6 +11065,13 @@ export interface components {
         /** @description The user to disable. */
         UserToDisable: {
             /**
+             * @description The names of those of their API keys that keep working. The others are suspended.
+             * @example [
+             *       "ci"
+             *     ]
+             */
+            keep_keys?: string[];
+            /**
              * @description The `sub` of their tokens; `key:NAME` for an API key.
              * @example ada
              */
@@ -11149,6 +11246,19 @@ export interface components {
              * @example key:deploy
              */
             owner: string;
+        };
+        /** @description A request to give an API key a new secret. */
+        WantedRotation: {
+            /**
+             * @description The lifetime of the new secret. Default: that of the present one.
+             * @example 90d
+             */
+            expires_in?: string | null;
+            /**
+             * @description How long the present secret stays valid, up to 90 days; `0s` ends it at once. Default: `1d`.
+             * @example 1h
+             */
+            overlap?: string | null;
         };
         /** @description The quarantine of a test case, or the exclusion of a run from flakiness. */
         WantedTestExemption: {
@@ -12196,7 +12306,10 @@ export interface operations {
     };
     revoke_api_key: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Let the tasks that it owns stop, and their waiting runs be cancelled */
+                stop_tasks?: boolean;
+            };
             header?: {
                 /** @description Deduplicates retries of the request for one hour */
                 "Idempotency-Key"?: string | null;
@@ -12218,6 +12331,70 @@ export interface operations {
             };
             /** @description Not found */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The key owns tasks */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    rotate_api_key: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The name */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["WantedRotation"] | null;
+            };
+        };
+        responses: {
+            /** @description The key */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["NewApiKey"];
+                };
+            };
+            /** @description The key has rights that the caller lacks */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Not found */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -13639,6 +13816,50 @@ export interface operations {
             default: components["responses"]["Problem"];
         };
     };
+    confirm_api_keys: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Deduplicates retries of the request for one hour */
+                "Idempotency-Key"?: string | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["KeysToConfirm"];
+            };
+        };
+        responses: {
+            /** @description Confirmed, even if a key was not suspended */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description One of the keys does not exist, and none was confirmed */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description Validation failed */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
     list_dead_letters: {
         parameters: {
             query?: {
@@ -13780,6 +14001,15 @@ export interface operations {
             };
             /** @description Requires the admin role */
             403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A key in `keep_keys` does not exist */
+            404: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -16066,8 +16296,6 @@ export interface operations {
             /** @description Every destination accepted the message */
             204: {
                 headers: {
-                    /** @description Present if the delivery was insecure, such as a mail password sent in clear text */
-                    "Escapement-Warning"?: string;
                     [name: string]: unknown;
                 };
                 content?: never;
@@ -17606,6 +17834,15 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description The file has more than 64 MiB */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description The task takes no file, or the tenant's quota is reached */
             422: {
                 headers: {
@@ -18489,6 +18726,15 @@ export interface operations {
             };
             /** @description Too few nodes can store it */
             409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The file has more than 64 MiB */
+            413: {
                 headers: {
                     [name: string]: unknown;
                 };

@@ -16,6 +16,7 @@ export const IDEMPOTENT: ReadonlySet<string> = new Set([
   "PUT /api/cluster/memory",
   "POST /api/cluster/nodes/{id}/drain",
   "POST /api/cluster/nodes/{id}/undrain",
+  "POST /api/confirmed-api-keys",
   "POST /api/dead-letters/retry",
   "POST /api/disabled-users",
   "DELETE /api/disabled-users/{name}",

@@ -4,12 +4,14 @@
 //! - *only-regular*: an extra run moves no watermark, releases no join or wait, and gives no verdict.
 //! - *not-repeated*: without `again`, no occurrence starts while it is done, resolved or under way.
 //! - *same-values*: a retry or a rerun has the values and the hosts that its work had.
+//! - *requesters*: see [`requesters`].
 //!
 //! The role in a record is only compared. Every other check uses the role that was derived from the requests.
 
 mod consumers;
 mod coverage;
 mod repetitions;
+mod requesters;
 mod roles;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,6 +154,7 @@ pub fn judge(evidence: &Evidence, workload: &Workload) -> (Vec<Violation>, Cover
         witness.position += 1;
     }
     witness.check_verdicts(evidence);
+    witness.violations.extend(requesters::violations(&evidence.records));
     (witness.violations, witness.coverage)
 }
 

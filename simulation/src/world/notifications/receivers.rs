@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use escapement_actors::ports::Clock;
 use escapement_domain::identifier::NodeId;
-use escapement_service::notifications::{
-    Channel, DeliveryError, DeliveryFailure, DeliveryWarning, Message, Messenger, Retry,
-};
+use escapement_service::notifications::{Channel, DeliveryError, DeliveryFailure, Message, Messenger, Retry};
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
 use parking_lot::Mutex;
@@ -81,14 +79,10 @@ fn receiver_name(channel: Channel) -> String {
 
 impl Messenger for SimMessenger {
     fn send(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryError>> {
-        self.attempt(channel, message).map_ok(drop).map_err(|failure| DeliveryError(failure.error)).boxed()
+        self.attempt(channel, message).map_err(|failure| DeliveryError(failure.error)).boxed()
     }
 
-    fn attempt(
-        &self,
-        channel: Channel,
-        message: Message,
-    ) -> BoxFuture<'static, Result<Option<DeliveryWarning>, DeliveryFailure>> {
+    fn attempt(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryFailure>> {
         let destination = receiver_name(channel);
         let response = self.receivers.faults.lock().get(&*destination).copied().unwrap_or_default();
         let (node, at, sender_clock) = (self.node, self.context.now(), self.clock.now());
@@ -103,7 +97,7 @@ impl Messenger for SimMessenger {
         let quick = self.context.draw(|rng| rng.between(1, RESPONSE_MS_MAX));
         let failure = |error: &str, retry| Err(DeliveryFailure { error: error.into(), retry });
         let (takes_ms, result) = match response {
-            Response::Accepted => (quick, Ok(None)),
+            Response::Accepted => (quick, Ok(())),
             Response::Failed => (quick, failure("status 503", Retry::WithBackoff)),
             Response::Throttled => (quick, failure("status 429", Retry::After(RETRY_AFTER))),
             Response::Hung | Response::Lost => (TIMEOUT_MS, failure("timed out", Retry::WithBackoff)),

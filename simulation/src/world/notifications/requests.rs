@@ -97,8 +97,9 @@ impl World {
     pub(super) fn tasks_named(&self, name: &str) -> Vec<TaskId> {
         let ledger = self.holder(TENANTS[0]).ledger.borrow();
         let tasks = ledger.state().for_attempts_of(TENANTS[0]).tasks().iter();
-        let named =
-            tasks.filter(|task| task.definition.header().is_ok_and(|header| kind_of(header.name) == name));
+        let named = tasks.filter(|task| {
+            task.definition.header().is_ok_and(|header| kind_of(header.unscoped_name()) == name)
+        });
         named.map(|task| task.id).collect()
     }
 

@@ -74,9 +74,10 @@ impl Order {
             Self::PauseQueue => {
                 service.limit_service().pause_queue(caller, PAUSED_QUEUE, true).await.map(drop)
             }
-            Self::SetOwnerDisabled(is_disabled) => {
-                service.access_service().set_user_disabled(caller, LEAVER, is_disabled).await
-            }
+            Self::SetOwnerDisabled(is_disabled) => match is_disabled {
+                true => service.access_service().disable_user(caller, LEAVER, Vec::new()).await,
+                false => service.access_service().enable_user(caller, LEAVER).await,
+            },
             Self::SetHostDrained(is_drained) => {
                 service.agent_service().drain_agent(caller, &host_name(HOSTS - 1), is_drained).await.map(drop)
             }

@@ -88,7 +88,7 @@ impl Tasks {
 
 /// Creates a task once, however many responses are lost.
 async fn create_as(world: &World, owner: Caller, definition: Definition) -> TaskId {
-    let idempotency = Some(Idempotency { key: definition.name.as_str().into(), digest: [0; 32] });
+    let idempotency = Some(Idempotency { key: definition.name.unscoped().into(), digest: [0; 32] });
     let caller = Caller { idempotency, ..owner };
     let created = insist(world, move |service| async move {
         service.task_service().create_task(&caller, ValidatedTask { definition, state: None }).await

@@ -59,7 +59,8 @@ impl Order {
         number: usize,
         tasks: Rc<Tasks>,
     ) -> Result<(), ServiceError> {
-        let caller = Caller { correlation_id: number.to_string().into(), ..caller(None) };
+        let mut caller = Caller { correlation_id: number.to_string().into(), ..caller(None) };
+        caller.principal.subject = format!("operator-{number}");
         let task = self.task;
         match self.kind {
             OrderKind::Start { date, replace } => {

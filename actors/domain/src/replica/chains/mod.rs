@@ -259,9 +259,9 @@ impl Replica {
         self.expire_join_outcomes(open.tenant, open.task, open.occurrence, own);
         if self.supports(Capability::Workflows) {
             let indirect = self.indirect_requesters(open.task, open.occurrence);
-            let joined =
-                open.binding.iter().filter(|it| it.extension.key.is_some()).flat_map(|it| &it.requesters);
-            let requesters = indirect.into_iter().chain(open.requested_by.clone()).chain(joined.cloned());
+            let is_passed = self.supports(Capability::KeptRequesters) || open.options().key.is_some();
+            let bound = open.binding.iter().filter(|_| is_passed).flat_map(|it| &it.requesters);
+            let requesters = indirect.into_iter().chain(open.requested_by.clone()).chain(bound.cloned());
             self.chains.run_of(open).requesters.extend(requesters);
         }
         self.chains.ended(open, own, status, result, self.end_record(sequence));

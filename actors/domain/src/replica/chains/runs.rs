@@ -37,7 +37,7 @@ pub struct Run {
     /// How it began, from the end of its first execution on.
     #[serde(with = "Since::<19>")]
     pub(super) origin: Option<RunOrigin>,
-    /// Who started or retried its steps that have ended, or published its event.
+    /// Who has retried it, and who has asked for its steps that have ended.
     #[serde(with = "Since::<19>")]
     pub(in crate::replica) requesters: BTreeSet<Arc<str>>,
     /// What it counts in its tenant's account.
@@ -409,12 +409,14 @@ impl Chains {
                 dropped,
                 reopened,
                 origin,
+                requesters,
                 ..
             } => {
                 let run =
                     self.runs.entry(*id).or_insert_with(|| Run::new(tenant, *task, correlation_id.clone()));
                 run.round = *round;
                 run.cancelled = false;
+                run.requesters.extend(requesters.iter().cloned());
                 for EndedStep { task, execution, status, result } in recalled {
                     let execution = *execution;
                     let status = *status;

@@ -267,6 +267,7 @@ impl ApplyContext<'_> {
                 .filter(|_| self.replica.supports(Capability::RunOrigins))
                 .map(Box::new),
             forced,
+            requesters: self.replica.requesters_of_retry(self.client, recalled).into(),
         });
         self.record(self.tenant, event);
         for ended in first {

@@ -18,6 +18,7 @@ fn guarded(attempts: u32) -> Definition {
         body: None,
         completion: Completion::Response,
         junit: false,
+        secrets_in_artifacts: Vec::new(),
     };
     Definition {
         action: Action::Http(call),

@@ -16,7 +16,7 @@ fn world(most: Option<u32>) -> World {
 }
 
 fn create(id: u128) -> TaskChange {
-    TaskChange::Create(new_task(id, &Definition { name: format!("task {id}"), ..manual() }, None))
+    TaskChange::Create(new_task(id, &Definition { name: format!("task {id}").into(), ..manual() }, None))
 }
 
 fn update(id: u128, definition: &Definition, paused: Option<bool>) -> TaskChange {

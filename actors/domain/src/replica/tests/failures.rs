@@ -85,6 +85,7 @@ fn at_most_once_does_not_retry_an_unknown_outcome() {
         body: None,
         completion: Completion::Response,
         junit: false,
+        secrets_in_artifacts: Vec::new(),
     });
     let program = Action::Process(ProcessAction::new("/bin/true"));
     let status = of_class(FailureClass::HttpStatus(503));

@@ -2,6 +2,7 @@
 
 mod agents;
 mod alerts;
+mod api_keys;
 mod attendance;
 mod backfills;
 mod backlog;
@@ -209,7 +210,7 @@ impl World {
             .is_some_and(|it| self.replica.tasks_named(it, name).next().is_some())
         {
             new.definition =
-                Sealed::definition(&Definition { name: format!("{name} {id}"), ..definition.clone() });
+                Sealed::definition(&Definition { name: format!("{name} {id}").into(), ..definition.clone() });
         }
         let outcome = self.client(Request::CreateTasks(vec![new]));
         assert_eq!(outcome, Ok(Accepted::Tasks(vec![Ok(TaskId(id))])));
@@ -353,8 +354,8 @@ pub(super) fn definition() -> Definition {
 /// a shared fixture, such as [`definition`]; the others get their ID after it.
 pub(super) fn new_task(id: u128, definition: &Definition, next: Option<i64>) -> NewTask {
     let mut definition = definition.clone();
-    if ["nightly", "patch"].contains(&definition.name.as_str()) && id != 1 {
-        definition.name = format!("{} {id}", definition.name);
+    if ["nightly", "patch"].contains(&definition.name.unscoped()) && id != 1 {
+        definition.name = format!("{} {id}", definition.name.unscoped()).into();
     }
     let definition = &definition;
     let rules = Box::new(Rules::of(definition));

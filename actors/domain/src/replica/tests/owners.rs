@@ -15,7 +15,7 @@ fn world(format: u8) -> World {
 fn set_disabled(world: &mut World, is_disabled: bool) {
     let subject = "ann".into();
     let request = match is_disabled {
-        true => SecurityRequest::DisableUser { subject, since: Since },
+        true => SecurityRequest::DisableUser { subject, since: Since, kept_keys: Vec::new() },
         false => SecurityRequest::EnableUser { subject, since: Since },
     };
     world.client(Request::Security(request)).expect("accepted");

@@ -4,9 +4,10 @@ use super::*;
 use crate::activity::{Activity, ActivityKind};
 use crate::codec::Since;
 use crate::event::SkipReason;
-use crate::limits::ACTIVITIES_PER_COMMAND_MAX;
+use crate::limits::{ACTIVITIES_PER_COMMAND_MAX, ENDED_SESSIONS_MAX};
 use crate::replica::CLUSTER_TENANT;
 use crate::security::{ApiKey, KeyLimits, SecretScope, SecurityRequest};
+use crate::session::{EndedSession, SessionId};
 
 /// A world whose members read every format.
 fn send(world: &mut World, tenant: &str, request: SecurityRequest) -> Result<Accepted, Rejection> {
@@ -82,13 +83,56 @@ fn a_revoked_token_is_remembered_until_it_has_expired() {
     assert_eq!(left, ["b", "c"]);
 }
 
+fn session(began_at: i64) -> SessionId {
+    SessionId { began_at: Timestamp(began_at), number: 7 }
+}
+
+fn sign_out(world: &mut World, began_at: i64, expires_at: Option<Timestamp>) {
+    let session = EndedSession { id: session(began_at), expires_at };
+    assert_eq!(send(world, "acme", SecurityRequest::SignOut { session, since: Since }), Ok(Accepted::Done));
+}
+
+fn is_signed_out(world: &World, subject: &str, began_at: i64) -> bool {
+    world.replica.security().is_signed_out(world.tenant(), subject, session(began_at))
+}
+
+#[test]
+fn a_sign_out_ends_one_session_and_is_remembered_until_that_has_expired() {
+    let mut world = World::new();
+    let soon = Some(Timestamp(world.now + 1_000));
+    sign_out(&mut world, 2, soon);
+    sign_out(&mut world, 2, soon);
+    sign_out(&mut world, 4, None);
+    assert_eq!(world.count(|event| event.name() == "SignedOut"), 2, "once each");
+    assert_eq!([1, 2, 3, 4].map(|began| is_signed_out(&world, "ann", began)), [false, true, false, true]);
+    assert!(!is_signed_out(&world, "bob", 2));
+
+    world.now += 2 * 3_600_000;
+    sign_out(&mut world, 5, None);
+    assert_eq!([2, 4, 5].map(|began| is_signed_out(&world, "ann", began)), [false, true, true]);
+}
+
+#[test]
+fn too_many_sign_outs_end_the_oldest_sessions_and_revive_none() {
+    let mut world = World::new();
+    let ended = Vec::from_iter((1..).map(|number| number * 10).take(ENDED_SESSIONS_MAX + 2));
+    for began_at in &ended {
+        sign_out(&mut world, *began_at, None);
+    }
+    assert!(ended.iter().all(|began_at| is_signed_out(&world, "ann", *began_at)));
+    assert_eq!([15, 25].map(|began| is_signed_out(&world, "ann", began)), [true, false]);
+}
+
 #[test]
 fn tasks_of_a_disabled_user_do_not_run_until_they_are_enabled() {
     let mut world = World::new();
     let definition = Definition { max_runs: Some(1), ..definition() };
     let task = world.create(1, &definition, Some(1_000_000));
     let set = |world: &mut World, request| send(world, "acme", request).expect("done");
-    set(&mut world, SecurityRequest::DisableUser { subject: "ann".into(), since: Since });
+    set(
+        &mut world,
+        SecurityRequest::DisableUser { subject: "ann".into(), since: Since, kept_keys: Vec::new() },
+    );
     assert_eq!(world.fire(task, 1_000_000, Some(1_001_000)), (0, 1, 0));
     let skipped =
         |event: &Event| matches!(event, Event::TaskSkipped { reason: SkipReason::OwnerDisabled { .. }, .. });

@@ -259,6 +259,23 @@ fn an_import_replaces_only_a_deleted_tenant_keeps_its_revocations_and_starts_pau
 }
 
 #[test]
+fn imported_keys_wait_for_a_confirmation_and_for_users_who_were_disabled_since() {
+    use crate::security::Suspension::{Restore, User};
+
+    let (mut world, _) = clusters();
+    super::api_keys::create(&mut world, "ann", "kept").unwrap();
+    super::api_keys::create(&mut world, "bob", "left").unwrap();
+    let file = arrival(None, &chain(&world, world.tenant()), &world.replica.extract(world.tenant()));
+    super::api_keys::disable(&mut world, "bob", &[]).unwrap();
+    world.client(deletion()).unwrap();
+    steps(&mut world, 1, file);
+
+    let keys = world.replica.security().api_keys_of(world.tenant());
+    let causes = Vec::from_iter(keys.map(|(_, stored)| stored.suspensions.clone()));
+    assert_eq!(causes, [vec![Restore], vec![Restore, User("bob".into())]]);
+}
+
+#[test]
 fn an_import_gives_up_what_was_due_or_under_way_and_keeps_what_is_still_to_come() {
     let (mut world, _) = clusters();
     let remind = Definition::new("remind", Trigger::Timer { since: Since }, definition().action);

@@ -120,6 +120,7 @@ impl Case {
             Rule::Pause => self.accept(Request::PauseTask { task: TASK, terms: PauseTerms::NONE }),
             Rule::Hold => hold(&mut self.world, TASK),
             Rule::Owner => self.accept(Request::Security(SecurityRequest::DisableUser {
+                kept_keys: Vec::new(),
                 subject: "ann".into(),
                 since: Since,
             })),

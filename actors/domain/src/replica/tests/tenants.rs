@@ -97,7 +97,7 @@ fn world() -> World {
         Request::CreateTasks(vec![new_task(1, &waiting(PLANTED), None)]),
         Request::CreateTasks(vec![new_task(
             2,
-            &Definition { name: format!("{PLANTED} 2"), ..definition() },
+            &Definition { name: format!("{PLANTED} 2").into(), ..definition() },
             None,
         )]),
         Request::StageTasks { bulk: CommandId(9), part: 0, tasks: vec![new_task(3, &waiting("x"), None)] },

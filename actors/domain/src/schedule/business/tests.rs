@@ -5,6 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::schedule::calendar::CalendarMode;
+use crate::schedule::open_days::DayIndex;
 use crate::task::trigger::{Dst, Syntax};
 
 const HOUR: i64 = 3_600_000;
@@ -107,7 +108,50 @@ fn an_edit_neither_repeats_nor_loses_an_occurrence() {
     }
 }
 
+/// If a search examined every date within the offset in every version, this test would take hours.
+#[test]
+fn every_minute_fires_once_under_the_largest_offsets_and_the_most_edits() {
+    let noon = at("2027-01-12T11:00:00Z");
+    let mut edited = calendar("Sat Sun");
+    for edit in 1..=32 {
+        let closed = Day::in_utc(Timestamp(noon.0 - edit * 3 * DAY_MILLIS));
+        let days = format!("Sat Sun {closed} {}", Day(closed.0 + 110));
+        edited = calendar(&days).replacing(&edited, Timestamp(noon.0 - 14 * DAY_MILLIS + edit * 90_000));
+    }
+
+    for offset in [100, -100] {
+        let minutely = schedule("* * * * *", Roll::Next, offset, 0, &edited);
+        let instants = Vec::from_iter(minutely.between(noon, Timestamp(noon.0 + DAY_MILLIS)));
+        assert_eq!(instants, Vec::from_iter((1..=1_440).map(|minute| Timestamp(noon.0 + minute * 60_000))));
+    }
+}
+
 proptest! {
+    #[test]
+    fn the_index_counts_the_open_days_of_every_version(
+        versions in vec(btree_set(-150..150_i32, 0..120), 1..4),
+        from in -150..150_i64,
+        steps in -101..=101_i64,
+    ) {
+        let now = at("2027-01-01T00:00:00Z");
+        let today = Day::in_utc(now).0;
+        let of = |closed: &std::collections::BTreeSet<i32>| {
+            calendar(&closed.iter().map(|day| format!("{} ", Day(today + day))).collect::<String>())
+        };
+        let mut versions = versions;
+        versions.dedup();
+        let stored = versions[1..].iter().fold(of(&versions[0]), |stored, next| of(next).replacing(&stored, now));
+        let days = OpenDays::with_edits(&stored, Timestamp(0));
+
+        for (version, closed) in versions.iter().enumerate() {
+            let following = (1..=366).map(|distance| from + distance * steps.signum());
+            let open = following.filter(|day| !closed.contains(&i32::try_from(*day).expect("near")));
+            let expected = [from].into_iter().chain(open).nth(usize::try_from(steps.abs()).expect("small"));
+            let found = DayIndex::of(&days).nth_open(version, i64::from(today) + from, steps);
+            prop_assert_eq!(found.map(|day| day - i64::from(today)), expected);
+        }
+    }
+
     /// The model keeps the planned time of each occurrence, as a scheduler with a table of them would.
     #[test]
     fn the_instants_are_those_of_a_table_that_each_edit_updates(
@@ -115,11 +159,11 @@ proptest! {
         edit_hours in btree_set(0..40 * 24_i64, 4),
         dates in btree_set(1..=31_i64, 1..6),
         roll in proptest::sample::select(vec![Roll::Skip, Roll::Previous, Roll::Next]),
-        offset in -3..=3_i8,
+        offset in prop_oneof![3 => -3..=3_i8, 1 => -100..=100_i8],
     ) {
-        // In winter, 12:00 in Berlin is 11:00 in UTC.
         let first = at("2027-01-01T00:00:00Z");
-        let fire = |day: i64| Timestamp(first.0 + day * DAY_MILLIS + 11 * HOUR);
+        let berlin = BusinessClock::new(LocalClock::named("Europe/Berlin"), 0);
+        let fire = |day: i64| berlin.time_on(Day::in_utc(Timestamp(first.0 + day * DAY_MILLIS)), 12 * 3_600);
         let target = |closed: &std::collections::BTreeSet<i64>, source: i64| {
             let step = |from: i64, by: i64| (1..100).map(|it| from + by * it).find(|day| !closed.contains(day));
             let rolled = match roll {
@@ -149,7 +193,7 @@ proptest! {
 
         let expression = format!("0 12 {} 1 *", Vec::from_iter(dates.iter().map(i64::to_string)).join(","));
         let found = schedule(&expression, roll, offset, 0, &stored);
-        let found = Vec::from_iter(found.between(fire(-50), fire(70)));
+        let found = Vec::from_iter(found.between(fire(-150), fire(170)));
         prop_assert_eq!(found, Vec::from_iter(std::collections::BTreeSet::from_iter(table.into_iter().flatten())));
     }
 }

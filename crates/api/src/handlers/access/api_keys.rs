@@ -5,7 +5,10 @@ use actix_web::http::header::LOCATION;
 use escapement_formats::json::ValidationError;
 use escapement_responses::List;
 use escapement_responses::access::{ApiKey, NewApiKey};
-use escapement_service::access::input::{WantedApiKey, api_key};
+use escapement_service::OwnedTasks;
+use escapement_service::access::input::{
+    KeysToConfirm, WantedApiKey, WantedRotation, api_key, keys_to_confirm, rotation,
+};
 
 use crate::cursor::Listing;
 use crate::middleware::limited_keys::check_names;
@@ -55,18 +58,68 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     Ok(HttpResponse::Ok().json(page.of(keys, |key| key.name.to_string()).map(ApiKey::from)))
 }
 
-/// Revokes an API key.
+/// Gives an API key a new secret, which is returned only once. The key keeps its roles, grants and tasks, and is no longer
+/// suspended. Its previous secret stays valid for the overlap, unless the key was suspended.
+#[utoipa::path(
+    post, path = "/api/api-keys/{name}/rotate", operation_id = "rotate_api_key", tag = "security",
+    params(("name" = String, Path, description = "The name")),
+    request_body = Option<WantedRotation>,
+    responses(
+        (status = 200, description = "The key", body = NewApiKey),
+        (status = 403, description = "The key has rights that the caller lacks"),
+        (status = 404, description = "Not found"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn rotate(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.content(&body)?;
+    let input = rotation(node).map_err(Problem::invalid)?;
+    let caller = call.writer(node)?;
+    let (view, text) =
+        call.service.access_service().rotate_api_key(&caller, call.segment("name"), input).await?;
+    Ok(HttpResponse::Ok().json(NewApiKey { token: text.text().to_owned(), key: view.into() }))
+}
+
+/// Lets suspended API keys work again with the secrets that they have. Keys are suspended after a restore or an import, and
+/// when the user who created or rotated them is disabled.
+#[utoipa::path(
+    post, path = "/api/confirmed-api-keys", operation_id = "confirm_api_keys", tag = "security",
+    params(IdempotencyKey),
+    request_body = KeysToConfirm,
+    responses(
+        (status = 204, description = "Confirmed, even if a key was not suspended"),
+        (status = 404, description = "One of the keys does not exist, and none was confirmed"),
+        (status = 422, description = "Validation failed"),
+    )
+)]
+pub(crate) async fn confirm(call: Call, body: Content) -> HandlerResult {
+    call.parameters()?.finish()?;
+    let node = call.required_content(&body)?;
+    let names = keys_to_confirm(node).map_err(Problem::invalid)?;
+    call.service.access_service().confirm_api_keys(&call.writer(Some(node))?, names).await?;
+    Ok(HttpResponse::NoContent().finish())
+}
+
+/// Revokes an API key. If it owns tasks, give them another owner first, or set `stop_tasks`.
 #[utoipa::path(
     delete, path = "/api/api-keys/{name}", operation_id = "revoke_api_key", tag = "security",
-    params(("name" = String, Path, description = "The name"), IdempotencyKey),
+    params(
+        ("name" = String, Path, description = "The name"),
+        ("stop_tasks" = Option<bool>, Query, description = "Let the tasks that it owns stop, and their waiting runs be cancelled"),
+        IdempotencyKey,
+    ),
     responses(
         (status = 204, description = "Revoked"),
         (status = 404, description = "Not found"),
+        (status = 409, description = "The key owns tasks"),
     )
 )]
 pub(crate) async fn revoke(call: Call, body: Content) -> HandlerResult {
-    call.parameters()?.finish()?;
+    let mut parameters = call.parameters()?;
+    let owned = if parameters.flag("stop_tasks") { OwnedTasks::Stop } else { OwnedTasks::Refuse };
+    parameters.finish()?;
     call.no_content(&body)?;
-    call.service.access_service().revoke_api_key(&call.writer(None)?, call.segment("name")).await?;
+    call.service.access_service().revoke_api_key(&call.writer(None)?, call.segment("name"), owned).await?;
     Ok(HttpResponse::NoContent().finish())
 }

@@ -13,7 +13,8 @@ use crate::request::{Call, Content};
 type HandlerResult = Result<HttpResponse, Problem>;
 
 /// Disables a user by the `sub` of their tokens. Their tokens are rejected, and occurrences of the tasks they
-/// own are skipped. `GET /api/owners/{name}/tasks` lists those tasks.
+/// own are skipped. `GET /api/owners/{name}/tasks` lists those tasks. The API keys that they have created or rotated are
+/// suspended, except for `keep_keys`; the tasks of those keys go on.
 #[utoipa::path(
     post, path = "/api/disabled-users", operation_id = "disable_user", tag = "security",
     params(IdempotencyKey),
@@ -21,14 +22,15 @@ type HandlerResult = Result<HttpResponse, Problem>;
     responses(
         (status = 204, description = "Disabled"),
         (status = 403, description = "Requires the admin role"),
+        (status = 404, description = "A key in `keep_keys` does not exist"),
         (status = 422, description = "Validation failed"),
     )
 )]
 pub(crate) async fn disable(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
-    let subject = user_to_disable(node).map_err(Problem::invalid)?;
-    call.service.access_service().set_user_disabled(&call.writer(Some(node))?, &subject, true).await?;
+    let UserToDisable { subject, keep_keys } = user_to_disable(node).map_err(Problem::invalid)?;
+    call.service.access_service().disable_user(&call.writer(Some(node))?, &subject, keep_keys).await?;
     Ok(HttpResponse::NoContent().finish())
 }
 
@@ -47,7 +49,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     Ok(HttpResponse::Ok().json(page.of(users, |user| user.subject.to_string()).map(DisabledUser::from)))
 }
 
-/// Re-enables a user.
+/// Re-enables a user, and the API keys that were suspended with them.
 #[utoipa::path(
     delete, path = "/api/disabled-users/{name}", operation_id = "enable_user", tag = "security",
     params(("name" = String, Path, description = "The `sub` of their tokens"), IdempotencyKey),
@@ -56,9 +58,6 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
 pub(crate) async fn enable(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     call.no_content(&body)?;
-    call.service
-        .access_service()
-        .set_user_disabled(&call.writer(None)?, &call.text_segment("name"), false)
-        .await?;
+    call.service.access_service().enable_user(&call.writer(None)?, &call.text_segment("name")).await?;
     Ok(HttpResponse::NoContent().finish())
 }

@@ -249,8 +249,9 @@ pub(crate) async fn change(call: Call, body: Content) -> HandlerResult {
 
 /// Converts an execution, adding what it is currently waiting for.
 pub(crate) fn execution_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> ExtendedExecution {
-    let (task_name, open) = live_details(call, caller, row);
-    Execution::of(row, caller.tenant(), task_name, open).extended(row)
+    let task_name = call.service.access_service().visible_name(caller, row.task);
+    let open = call.service.execution_service().standing(caller, row.id);
+    Execution::of(row, call.service.names_for(caller), task_name, open).extended(row)
 }
 
 /// As [`execution_response`], with the steps of successful runs that did not succeed, and the names of deleted tasks.
@@ -287,15 +288,21 @@ pub(crate) async fn summarized_response(
     Ok(summarized_responses(call, caller, std::slice::from_ref(row)).await?.swap_remove(0))
 }
 
-/// The task's name and the execution's queue state, from the replicated state.
-pub(crate) fn live_details(
+/// As [`execution_response`], for the worker that has leased the execution.
+pub(crate) fn job_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> ExtendedExecution {
+    let (task_name, open) = job_details(call, caller, row);
+    Execution::of(row, call.service.names_for(caller), task_name, open).extended(row)
+}
+
+/// The name of a leased job's task and its queue state, from the replicated state.
+pub(crate) fn job_details(
     call: &Call,
     caller: &Caller,
     row: &ExecutionRow,
 ) -> (Option<String>, Option<OpenExecutionState>) {
     (
-        call.service.workflow_service().task_name(caller.tenant(), row.task),
-        call.service.execution_service().standing(row.id),
+        call.service.names_for(caller).of_leased_job(row.task),
+        call.service.execution_service().standing(caller, row.id),
     )
 }
 

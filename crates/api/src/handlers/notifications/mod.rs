@@ -97,7 +97,7 @@ pub(crate) async fn delete(call: Call, body: Content) -> HandlerResult {
     post, path = "/api/notifications/{name}/test", operation_id = "test_notification", tag = "notifications",
     params(("name" = String, Path, description = "The name")),
     responses(
-        (status = 204, description = "Every destination accepted the message", headers(("Escapement-Warning" = String, description = "Present if the delivery was insecure, such as a mail password sent in clear text"))),
+        (status = 204, description = "Every destination accepted the message"),
         (status = 404, description = "Not found"),
         (status = 502, description = "A destination did not accept it; `detail` gives the result of each"),
     )
@@ -106,16 +106,8 @@ pub(crate) async fn test(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     call.no_content(&body)?;
     let caller = call.writer(None)?;
-    let mut response = HttpResponse::NoContent();
-    if let Some(warning) = call
-        .service
-        .notification_service()
-        .test_notification_with_warning(&caller, call.segment("name"))
-        .await?
-    {
-        response.insert_header(("Escapement-Warning", warning.to_string()));
-    }
-    Ok(response.finish())
+    call.service.notification_service().test_notification(&caller, call.segment("name")).await?;
+    Ok(HttpResponse::NoContent().finish())
 }
 
 /// Resends the messages after an event, each with its original id.

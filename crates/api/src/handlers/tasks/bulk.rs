@@ -47,7 +47,7 @@ pub(crate) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
                 .await
             {
                 Ok(task) => {
-                    warnings[index] = call.service.task_service().warnings(&caller, &task.definition);
+                    warnings[index] = call.service.task_service().warnings(&caller, &task.definition).await;
                     checked.push(task);
                 }
                 Err(found) => errors.extend(found.into_iter().take(ERRORS_MAX - errors.len())),
@@ -66,7 +66,7 @@ pub(crate) async fn create(call: Call, body: Content) -> Result<HttpResponse, Pr
         for (index, item) in items.into_iter().enumerate() {
             let task = call.service.task_service().validate_new(&caller, item, "", &names).await;
             if let Ok(task) = &task {
-                warnings[index] = call.service.task_service().warnings(&caller, &task.definition);
+                warnings[index] = call.service.task_service().warnings(&caller, &task.definition).await;
             }
             checked.push(task.map_err(|mut errors| {
                 // Beyond the limit, each invalid item still gets one reason.

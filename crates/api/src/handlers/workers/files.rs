@@ -1,11 +1,9 @@
 //! The completion of an attempt together with its files, as a multipart form.
 
-use std::convert::Infallible;
-
 use actix_web::HttpResponse;
-use actix_web::http::StatusCode;
-use actix_web::http::header::{CONTENT_TYPE, HeaderMap};
-use actix_web::web::{Bytes, Payload};
+use actix_web::dev::Payload;
+use actix_web::http::header::HeaderMap;
+use actix_web::web::{self, Bytes};
 use escapement_domain::command::AttemptOutcome;
 use escapement_executor::LeaseToken;
 use escapement_formats::json::{self, ValidationError, shown};
@@ -14,18 +12,18 @@ use escapement_security::TokenError;
 use escapement_service::agents::gateway::Delivery;
 use escapement_service::workers::input;
 use futures::channel::mpsc;
-use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _, stream};
-use multer::{Constraints, Multipart, SizeLimit};
+use futures::{SinkExt as _, StreamExt as _};
 use utoipa::ToSchema;
 
-use crate::handlers::executions::execution_response;
+use crate::handlers::executions::job_response;
 use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey};
 use crate::problem::Problem;
-use crate::request::{BODY_TIMEOUT, Report};
+use crate::request::Report;
 use crate::router::BODY_BYTES_MAX;
+use crate::streaming::{StreamedBody, StreamedForm, form_boundary};
 
 /// Bytes of a whole request.
-pub(crate) const FORM_BYTES_MAX: usize = 64 << 20;
+const FORM_BYTES_MAX: usize = 64 << 20;
 
 /// A completion with files. The `filename` of each is its path among the attempt's artifacts.
 #[derive(ToSchema)]
@@ -45,43 +43,30 @@ fn invalid(pointer: &str, detail: impl Into<String>) -> Problem {
     Problem::invalid(vec![ValidationError { pointer: pointer.into(), detail: detail.into() }])
 }
 
-fn too_large() -> Problem {
-    Problem::too_large(&format!(
+fn too_large() -> String {
+    format!(
         "a completion may have {} MiB with its files, and those at most execution.artifact_bytes",
         FORM_BYTES_MAX >> 20
-    ))
+    )
 }
 
-fn unreadable(error: &multer::Error) -> Problem {
-    match error {
-        multer::Error::FieldSizeExceeded { .. } => invalid("/completion", "the part is too large"),
-        error => invalid("", format!("cannot read the form: {error}")),
-    }
-}
-
-fn form<'f>(
-    headers: &HeaderMap,
-    body: impl futures::Stream<Item = Bytes> + Send + 'f,
-) -> Result<Multipart<'f>, Problem> {
-    let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let boundary = multer::parse_boundary(content_type).map_err(|_| {
+fn form(headers: &HeaderMap, payload: Payload) -> Result<StreamedForm, Problem> {
+    let boundary = form_boundary(headers).ok_or_else(|| {
         Problem::unsupported("the body must be a form: send Content-Type: multipart/form-data")
     })?;
-    let limits =
-        Constraints::new().size_limit(SizeLimit::new().for_field("completion", BODY_BYTES_MAX as u64));
-    Ok(Multipart::with_constraints(body.map(Ok::<_, Infallible>), boundary, limits))
+    Ok(StreamedForm::new(StreamedBody::new(headers, payload, FORM_BYTES_MAX, &too_large()), boundary))
 }
 
-async fn completion_in(form: &mut Multipart<'_>) -> Result<Bytes, Problem> {
-    let first = form.next_field().await.map_err(|error| unreadable(&error))?;
-    let first = first.filter(|part| part.name() == Some("completion"));
-    let first = first.ok_or_else(|| invalid("/completion", "the first part must be `completion`"))?;
-    first.bytes().await.map_err(|error| unreadable(&error))
+async fn completion_in(form: &mut StreamedForm) -> Result<Bytes, Problem> {
+    if form.next_part().await?.is_none_or(|first| first.name != "completion") {
+        return Err(invalid("/completion", "the first part must be `completion`"));
+    }
+    form.content(BODY_BYTES_MAX).await?.ok_or_else(|| invalid("/completion", "the part is too large"))
 }
 
 /// The lease token of a target at the start of a form.
 pub(crate) async fn lease_token_in(headers: &HeaderMap, start: Bytes) -> Option<LeaseToken> {
-    let completion = completion_in(&mut form(headers, stream::iter([start])).ok()?).await.ok()?;
+    let completion = completion_in(&mut form(headers, Payload::from(start)).ok()?).await.ok()?;
     input::lease_token(json::parse(&completion).ok()?)
 }
 
@@ -101,41 +86,28 @@ pub(crate) async fn lease_token_in(headers: &HeaderMap, start: Bytes) -> Option<
         (status = 422, description = "Validation failed"),
     )
 )]
-pub(crate) async fn complete(report: Report, mut payload: Payload) -> Result<HttpResponse, Problem> {
-    // The parser needs a stream that is `Send`, and the payload is not.
-    let (mut sender, chunks) = mpsc::channel(0);
-    let receiving = async move {
-        let (mut bytes, stalled) = (0, |status| Problem::of_status(status, &HeaderMap::new()));
-        loop {
-            let chunk = tokio::time::timeout(BODY_TIMEOUT, payload.next()).await;
-            let Some(chunk) = chunk.map_err(|_| stalled(StatusCode::REQUEST_TIMEOUT))? else { return Ok(()) };
-            let chunk = chunk.map_err(|_| stalled(StatusCode::BAD_REQUEST))?;
-            bytes += chunk.len();
-            if bytes > FORM_BYTES_MAX {
-                return Err(too_large());
-            }
-            // The rest of a refused form is read too, so that its sender gets the response.
-            let _ = sender.send(chunk).await;
-        }
+pub(crate) async fn complete(report: Report, payload: web::Payload) -> Result<HttpResponse, Problem> {
+    let mut form = match form(report.call.headers(), payload.into_inner()) {
+        Ok(form) => form,
+        Err(_) if report.is_anonymous => return Err(TokenError::Missing.into()),
+        Err(problem) => return report.call.parameters()?.finish().and(Err(problem)),
     };
-    let (received, response) = futures::join!(receiving, complete_from(&report, chunks));
+    let response = complete_from(&report, &mut form).await;
+    let received = form.discard().await;
     response.or_else(|problem| received.and(Err(problem)))
 }
 
-async fn complete_from(report: &Report, chunks: mpsc::Receiver<Bytes>) -> Result<HttpResponse, Problem> {
+async fn complete_from(report: &Report, form: &mut StreamedForm) -> Result<HttpResponse, Problem> {
     let (call, workers) = (&report.call, report.call.service.worker_service());
-    let opened = async {
-        let mut form = form(call.headers(), chunks)?;
-        Ok::<_, Problem>((completion_in(&mut form).await?, form))
-    };
-    let opened = opened.await;
-    let target = opened.as_ref().ok().and_then(|(text, _)| input::lease_token(json::parse(text).ok()?));
+    let text = completion_in(form).await;
+    let target = text.as_ref().ok().and_then(|text| input::lease_token(json::parse(text).ok()?));
     if report.is_anonymous && target.is_none() {
         // An unauthenticated caller learns nothing else.
         return Err(TokenError::Missing.into());
     }
     call.parameters()?.finish()?;
-    let ((text, form), id) = (opened?, call.execution()?);
+    let text = text?;
+    let id = call.execution()?;
     let node = json::parse(&text)?;
     let input::Completion { token, outcome } =
         input::completion_within(node, workers.result_bytes_max(id).await?).map_err(Problem::invalid)?;
@@ -151,12 +123,12 @@ async fn complete_from(report: &Report, chunks: mpsc::Receiver<Bytes>) -> Result
         let delivery = receive(form, has_items, workers.begin_delivery(&caller, id, token).await?).await?;
         (workers.complete_attempt_with(&caller, id, token, outcome, delivery).await?, caller)
     };
-    Ok(HttpResponse::Ok().json(execution_response(call, &caller, &row)))
+    Ok(HttpResponse::Ok().json(job_response(call, &caller, &row)))
 }
 
 /// Stores the remaining parts, unless the attempt has ended.
 async fn receive(
-    mut form: Multipart<'_>,
+    form: &mut StreamedForm,
     has_items: bool,
     delivery: Option<Delivery>,
 ) -> Result<Option<Delivery>, Problem> {
@@ -165,8 +137,8 @@ async fn receive(
         delivery.use_own_items();
     }
     let mut bytes_left = delivery.bytes_max;
-    while let Some(part) = form.next_field().await.map_err(|error| unreadable(&error))? {
-        let is_report = match part.name().unwrap_or_default() {
+    while let Some(part) = form.next_part().await? {
+        let is_report = match part.name.as_str() {
             "junit" => true,
             "artifact" => false,
             other => {
@@ -176,18 +148,39 @@ async fn receive(
                 ));
             }
         };
-        let path = part.file_name().ok_or_else(|| invalid("", "each file needs a `filename`"))?.to_owned();
+        let path = part.file_name.ok_or_else(|| invalid("", "each file needs a `filename`"))?;
         delivery.check(&path)?;
-        let mut refusal = None;
-        let content = part.into_stream().map(|chunk| {
-            let chunk = chunk.map_err(|error| unreadable(&error)).and_then(|chunk| {
-                bytes_left = bytes_left.checked_sub(chunk.len() as u64).ok_or_else(too_large)?;
-                Ok(chunk)
-            });
-            chunk.map_err(|problem| refusal.insert(problem).detail().to_owned())
-        });
-        let kept = delivery.keep(&path, is_report, content.boxed()).await;
-        kept.map_err(|error| refusal.unwrap_or_else(|| Problem::not_ready(&error)))?;
+
+        // The delivery needs a stream that is `Send`, and the form is not.
+        let (mut sender, content) = mpsc::channel(0);
+        let reading = async {
+            let read = pass_on(form, &mut bytes_left, &mut sender).await;
+            if let Err(problem) = &read {
+                // Otherwise the file would look complete.
+                let _ = sender.send(Err(problem.detail().to_owned())).await;
+            }
+            sender.close_channel();
+            read
+        };
+        let (read, kept) = futures::join!(reading, delivery.keep(&path, is_report, content.boxed()));
+        read?;
+        kept.map_err(|error| Problem::not_ready(&error))?;
     }
     Ok(Some(delivery))
+}
+
+/// Sends the content of the current part, until it ends or its receiver fails.
+async fn pass_on(
+    form: &mut StreamedForm,
+    bytes_left: &mut u64,
+    sender: &mut mpsc::Sender<Result<Bytes, String>>,
+) -> Result<(), Problem> {
+    while let Some(chunk) = form.chunk().await? {
+        let left = bytes_left.checked_sub(chunk.len() as u64);
+        *bytes_left = left.ok_or_else(|| Problem::too_large(&too_large()))?;
+        if sender.send(Ok(chunk)).await.is_err() {
+            break;
+        }
+    }
+    Ok(())
 }

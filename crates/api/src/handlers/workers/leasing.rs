@@ -20,7 +20,7 @@ use escapement_service::workers::output::OutputReport;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::handlers::executions::{execution_response, live_details, wait_left};
+use crate::handlers::executions::{job_details, job_response, wait_left};
 use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey};
 use crate::problem::Problem;
 use crate::request::{Call, Content, Report};
@@ -64,8 +64,8 @@ pub(crate) async fn lease(call: Call, body: Content) -> HandlerResult {
         let headers = job.headers.as_deref().and_then(json::raw);
         let explicit_parameters = std::mem::take(&mut job.explicit_parameters);
         let leased = job.into_execution()?;
-        let (task_name, open) = live_details(&call, &caller, &leased.row);
-        let lease = Leased::of(&leased, caller.tenant(), task_name, open);
+        let (task_name, open) = job_details(&call, &caller, &leased.row);
+        let lease = Leased::of(&leased, call.service.names_for(&caller), task_name, open);
         Some(ExtendedLease { lease, headers, explicit_parameters })
     };
     Ok(HttpResponse::Ok().json(List::whole(leased.into_iter().filter_map(to_response).collect())))
@@ -102,8 +102,8 @@ pub(crate) async fn exchange(call: Call, body: Content) -> HandlerResult {
     check_after_lease(&call, !leased.is_empty(), request.lease.wait)?;
     let to_item = |job: Job| {
         let execution = job.row.as_ref().map(|row| {
-            let (task_name, open) = live_details(&call, &caller, row);
-            Execution::of(row, caller.tenant(), task_name, open)
+            let (task_name, open) = job_details(&call, &caller, row);
+            Execution::of(row, call.service.names_for(&caller), task_name, open)
         });
         LeasedJob::of(job, execution)
     };
@@ -178,7 +178,7 @@ pub(crate) async fn progress(report: Report, body: Content) -> HandlerResult {
                 .await?
         }
     };
-    Ok(HttpResponse::Ok().json(execution_response(call, &caller, &row)))
+    Ok(HttpResponse::Ok().json(job_response(call, &caller, &row)))
 }
 
 /// Appends lines to an attempt's output. Repeated lines are ignored, and nothing is stored after a gap.
@@ -241,7 +241,7 @@ pub(crate) async fn complete(report: Report, body: Content) -> HandlerResult {
             call.service.worker_service().target_completes(call.correlation_id(), id, token, outcome).await?
         }
     };
-    Ok(HttpResponse::Ok().json(execution_response(call, &caller, &row)))
+    Ok(HttpResponse::Ok().json(job_response(call, &caller, &row)))
 }
 
 /// Reads the parts common to all reports, and the lease token if it is a target's, which needs no other

@@ -49,14 +49,14 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
         Some(workflow) => HostGrid::of(workflow, workflows.plan_of(&workflow.row).await?.as_deref()),
         None => None,
     };
-    let mut extension = RunExtension::new(clean_up, grid);
+    let mut extension = RunExtension::new(clean_up, grid, call.service.names_for(&caller));
     if let Some(workflow) = &run.workflow
         && let Some(later) = workflows.later_run_of(workflow).await
     {
         extension.later_run_id = Some(later.row.id.to_string());
         extension.later_run = Some(later.sentence());
     }
-    Ok(HttpResponse::Ok().json(response(&caller, run).extended(extension)))
+    Ok(HttpResponse::Ok().json(response(&call, &caller, run).extended(extension)))
 }
 
 /// Lists the started items of a step's matrix, in the order of the matrix.
@@ -88,16 +88,25 @@ pub(crate) async fn items(call: Call) -> HandlerResult {
         return Err(Problem::not_found(format!("the run has no step `{}`", shown(name))));
     };
     let cursor = |next: u32| listing.cursor(&next.to_be_bytes());
-    Ok(HttpResponse::Ok().json(items_of(step, status, start.unwrap_or(0), limit, cursor)))
+    Ok(HttpResponse::Ok().json(items_of(
+        step,
+        call.service.names_for(&caller),
+        status,
+        start.unwrap_or(0),
+        limit,
+        cursor,
+    )))
 }
 
 fn item_listing(caller: &Caller, run: ExecutionId, step: &str, status: Option<DomainStatus>) -> Listing {
     Listing::new("matrix items", caller.tenant()).filtered(&format!("{run} {step} {status:?}"))
 }
 
-fn response(caller: &Caller, run: WholeRun) -> Run {
+fn response(call: &Call, caller: &Caller, run: WholeRun) -> Run {
     let id = run.run.id;
-    Run::whole(run, |step, next| item_listing(caller, id, step, None).cursor(&next.to_be_bytes()))
+    Run::whole(run, call.service.names_for(caller), |step, next| {
+        item_listing(caller, id, step, None).cursor(&next.to_be_bytes())
+    })
 }
 
 /// Cancels a run: its unfinished executions are cancelled and no further step starts, except a workflow's
@@ -115,7 +124,11 @@ pub(crate) async fn cancel(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     call.no_content(&body)?;
     let caller = call.writer(None)?;
-    Ok(accepted(&caller, call.service.workflow_service().cancel_whole_run(&caller, call.run()?).await?))
+    Ok(accepted(
+        &call,
+        &caller,
+        call.service.workflow_service().cancel_whole_run(&caller, call.run()?).await?,
+    ))
 }
 
 /// Retries a run from its failed steps. The first failed step on each path gets another attempt, later steps
@@ -148,7 +161,7 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
         (workflows, id) if failed_cases => workflows.retry_failed_cases(&caller, id, from.as_deref()).await?,
         (workflows, id) => workflows.retry_whole_run(&caller, id, from.as_deref()).await?,
     };
-    Ok(accepted(&caller, run))
+    Ok(accepted(&call, &caller, run))
 }
 
 /// Lets a run of a workflow go on without a step. In an open run, the step must wait, poll or retry. In a run that
@@ -173,10 +186,10 @@ pub(crate) async fn skip(call: Call, body: Content) -> HandlerResult {
 
     let service = call.service.correcting(RetryCorrection::with_again(again == Some(true))).await?;
     let run = service.workflow_service().skip_step(&caller, call.run()?, &step, &reason).await?;
-    Ok(accepted(&caller, run))
+    Ok(accepted(&call, &caller, run))
 }
 
-fn accepted(caller: &Caller, run: WholeRun) -> HttpResponse {
+fn accepted(call: &Call, caller: &Caller, run: WholeRun) -> HttpResponse {
     let location = format!("/api/runs/{}", run.run.id);
-    HttpResponse::Accepted().insert_header((LOCATION, location)).json(response(caller, run))
+    HttpResponse::Accepted().insert_header((LOCATION, location)).json(response(call, caller, run))
 }

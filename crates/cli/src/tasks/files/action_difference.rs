@@ -3,9 +3,15 @@
 use std::collections::BTreeSet;
 
 use escapement_documents::tasks::{lift_finally, minimal_fields};
+use escapement_domain::task::parameter_kinds::MASK;
 use escapement_formats::yaml;
-use escapement_service::tasks::redaction::conceal_value;
+use escapement_security::masking::mask_document;
 use serde_json::{Value, json};
+
+/// The line that follows a difference with masks.
+pub(crate) fn mask_note(lines: &[String]) -> Option<String> {
+    lines.iter().any(|line| line.contains(MASK)).then(|| format!("credentials are masked as {MASK}"))
+}
 
 /// The changed lines of a whole task or setting.
 pub(crate) fn definition_difference(before: &Value, after: &Value) -> Vec<String> {
@@ -45,8 +51,8 @@ fn concealed_difference(before: &Value, after: &Value) -> Vec<String> {
 pub(super) fn concealed(before: &Value, after: &Value) -> [Value; 2] {
     let mut old = before.clone();
     let mut new = after.clone();
-    conceal_value(&mut old);
-    conceal_value(&mut new);
+    mask_document(&mut old);
+    mask_document(&mut new);
     mark_hidden_changes([before, after, &old], &mut new);
     [old, new]
 }
@@ -93,6 +99,17 @@ mod tests {
         let task = |token: &str| json!({ "workspace": { "git": format!("https://{token}@h/r") } });
         let lines = definition_difference(&task("hunter2"), &task("hunter3")).join("\n");
         assert!(!lines.contains("hunter") && lines.contains("https://***@h/r (changed)"), "{lines}");
+    }
+
+    #[test]
+    fn a_declared_input_is_masked_and_the_note_says_so() {
+        let action = |key: &str| {
+            let env = json!({ "INPUT_HOST": "h", "INPUT_KEY": key });
+            json!({ "type": "process", "program": "", "uses": "ssh", "script": "older", "env": env })
+        };
+        let lines = action_difference(&action("hunter2\nhunter2"), &action("hunter3\nhunter3"));
+        assert!(!lines.concat().contains("hunter") && lines.concat().contains("*** (changed)"), "{lines:?}");
+        assert!(mask_note(&lines).is_some());
     }
 
     #[test]

@@ -12,7 +12,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_formats::yaml;
 use serde_json::{Value, json};
 
-use super::action_difference::{action_difference, concealed, env_difference};
+use super::action_difference::{action_difference, concealed, env_difference, mask_note};
 use super::apply::{Change, Plan, PlannedChange};
 use super::apply_settings::{FieldChange, SettingChange, SettingsPlan};
 use super::manifest::Manifest;
@@ -86,6 +86,7 @@ pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) 
             Change::None => {}
         }
     }
+    lines.extend(mask_note(&lines));
     lines.extend(plan.deleted_tasks.iter().map(|(_, name)| format!("delete  {name}")));
     lines.extend(plan.settings.deletions.iter().map(|id| format!("delete  {id}")));
     let unchanged_settings = plan.settings.steps.len() - plan.settings.writes().count();

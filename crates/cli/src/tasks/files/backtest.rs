@@ -156,7 +156,7 @@ fn proposal(
             })
         };
         labelled.extend(pruned_label.is_some_and(has_label).then_some(subject));
-        names.entry(task.name).or_default().push(*id);
+        names.entry(task.name.unscoped().to_owned()).or_default().push(*id);
     }
     for Manifest { name, .. } in &input.tasks {
         names.entry(name.clone()).or_insert_with(|| vec![assumed_id(name)]);

@@ -256,7 +256,7 @@ impl<'a> Valid<'a> {
             Ok(timetable) => timetable.allowed(Timestamp(now.0 + 1), Timestamp::MAX).take(count).collect(),
             Err(_) => Vec::new(),
         };
-        let instants = times(assumed_id(&definition.name));
+        let instants = times(assumed_id(definition.name.unscoped()));
 
         let mut notes = Vec::new();
         if [TaskId(1), TaskId(u128::MAX)].into_iter().any(|other| times(other) != instants) {
@@ -275,7 +275,9 @@ impl<'a> Valid<'a> {
         let clock = LocalClock::of(&definition.trigger);
         let mut next = Vec::new();
         let mut row = DisplayedInstant::row(clock, now, instants);
-        timetable(assumed_id(&definition.name)).iter().for_each(|timetable| timetable.note_moves(&mut row));
+        timetable(assumed_id(definition.name.unscoped()))
+            .iter()
+            .for_each(|timetable| timetable.note_moves(&mut row));
         for DisplayedInstant { at, local, note } in row {
             next.push(
                 json!({ "at": at.to_string(), "local": local, "weekday": clock.weekday(at), "note": note }),

@@ -54,6 +54,7 @@ impl ExportCommand {
         let list = Request::get(["api", "scheduled-tasks", ""]);
         let request = list.clone().query("label", self.label.as_ref()).query("search", self.search.as_ref());
         let stored: Vec<Value> = client.fetch_all(&request).await?;
+        require_exact(&stored)?;
         // A filter may hide a predecessor, or another task with the same name.
         let is_filtered = self.label.is_some() || self.search.is_some();
         let needs_others = is_filtered && stored.iter().any(|task| predecessors(task).next().is_some());
@@ -95,6 +96,30 @@ impl ExportCommand {
     }
 }
 
+/// Refuses to copy tasks in which the node has masked credentials.
+pub(crate) fn require_exact(tasks: &[Value]) -> Result<(), Failure> {
+    let masked = tasks.iter().filter(|task| task["masked"] == true);
+    let names: BTreeSet<&str> = masked.filter_map(|task| task["name"].as_str()).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "only those who may change these tasks can see their literal credentials: {}",
+        listed(&names)
+    );
+    let advice = "ask their owners to move the credentials into secrets; `escapement task show NAME` prints a task with masks";
+    Err(Failure::stopped(visible(&message)).advise(advice))
+}
+
+fn listed(names: &BTreeSet<&str>) -> String {
+    let mut listed = names.iter().take(NAMES_SHOWN_MAX).copied().collect::<Vec<_>>().join(", ");
+    if names.len() > NAMES_SHOWN_MAX {
+        listed += &format!(" and {} more", names.len() - NAMES_SHOWN_MAX);
+    }
+    listed
+}
+
 /// The names that identify a task, by its id.
 fn unique_names(tasks: &[Value]) -> BTreeMap<&str, Value> {
     let mut ids: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -123,11 +148,7 @@ fn note_caveats(tasks: &[Value], names: &BTreeMap<&str, Value>) {
         }
     }
     for (caveat, tasks) in affected {
-        let mut listed = tasks.iter().take(NAMES_SHOWN_MAX).copied().collect::<Vec<_>>().join(", ");
-        if tasks.len() > NAMES_SHOWN_MAX {
-            listed += &format!(" and {} more", tasks.len() - NAMES_SHOWN_MAX);
-        }
-        note(&visible(&format!("note: {caveat}: {listed}")));
+        note(&visible(&format!("note: {caveat}: {}", listed(&tasks))));
     }
 }
 

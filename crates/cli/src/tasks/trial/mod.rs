@@ -103,7 +103,7 @@ pub struct TryCommand {
 
 fn timetable(definition: &Definition, file: &Definitions) -> Option<Timetable> {
     let find = |name: &str| file.settings.iter().filter(|it| it.id.name == name).find_map(|it| it.calendar());
-    Timetable::with_calendars(definition, assumed_id(&definition.name), system::now(), &find).ok()
+    Timetable::with_calendars(definition, assumed_id(definition.name.unscoped()), system::now(), &find).ok()
 }
 
 /// The time of a date's only occurrence, or else its middle.
@@ -279,7 +279,7 @@ fn trigger_values(definition: &Definition, at: Option<Timestamp>) -> BTreeMap<St
     let parts = definition.trigger.parts().len();
     let position = match at {
         _ if parts == 1 => 0,
-        Some(at) => definition.schedules_at(assumed_id(&definition.name), Timestamp::MIN, &[at])[0],
+        Some(at) => definition.schedules_at(assumed_id(definition.name.unscoped()), Timestamp::MIN, &[at])[0],
         None => u8::MAX,
     };
 

@@ -103,8 +103,12 @@ impl<'t> Uses<'t> {
 
 /// The name after a `-v`, if that belongs to `[[ … ]]`, `[ … ]` or `test`.
 fn tested_name<'t>(shell: &Shell<'_>, option: Node<'t>) -> Option<Node<'t>> {
-    let is_test = option.kind() == "test_operator"
-        || shell.words(option.parent()?).first().is_some_and(|program| program == "test" || program == "[");
+    // Only the first word is read, because a command can have thousands of `-v`.
+    let is_test = option.kind() == "test_operator" || {
+        let command = option.parent()?;
+        let first = command.child_by_field_name("name").or_else(|| command.child(0))?;
+        matches!(shell.text(first), "test" | "[")
+    };
     let mut name = option.next_named_sibling().filter(|_| is_test)?;
     while let Some(inner) = name.named_child(0) {
         name = inner;

@@ -211,3 +211,56 @@ fn a_task_gives_exactly_one_input_of_a_choice() {
     step["one_of"] = json!(["to", "text"]);
     assert_eq!(pointers(&using(step, json!({ "text": "hello" }))), ["/uses/one_of/1"]);
 }
+
+#[test]
+fn the_secrets_that_artifacts_may_contain_are_exported_and_need_format_26() {
+    let names = json!(["kubeconfig", "parameters.password", "id_token"]);
+    for mut task in [
+        json!({ "script": "true", "artifacts": ["a"] }),
+        json!({ "script": "true", "artifacts": ["a"], "image": "docker.io/library/alpine:3.20", "hosts": {} }),
+        json!({ "action": { "type": "http", "url": "https://a.example/", "completion": "callback" } }),
+    ] {
+        task["name"] = json!("a");
+        let owner = if task["action"].is_object() { "/action" } else { "" };
+        task.pointer_mut(owner).expect("it exists")["secrets_in_artifacts"] = names.clone();
+        let definition = accepted(&task);
+        assert_eq!(json!(definition.action.secrets_in_artifacts()), names);
+        assert_eq!(codec::encode(&definition)[0], 26);
+        assert_eq!(accepted(&minimal_fields(&definition_json(&definition), &defaults()).into()), definition);
+    }
+
+    let reference = json!({ "name": "a", "script": "true", "secrets_in_artifacts": ["{{secrets.a}}"] });
+    refused(&reference, "/secrets_in_artifacts/0", "without braces");
+}
+
+#[test]
+fn the_credentials_that_a_step_declares_stay_with_its_copy() {
+    let mut step = own_step();
+    step["inputs"]["text"]["credential"] = json!(true);
+    let definition = accepted(&using(step.clone(), json!({ "text": "hello" })));
+    assert_eq!(json!(definition.action.extension().credentials), json!(["text"]));
+    assert_eq!(accepted(&definition_json(&definition)), definition);
+
+    let mut short = Value::from(minimal_fields(&definition_json(&definition), &defaults()));
+    assert_eq!(accepted(&short), definition);
+    short["credentials"] = json!(["txet"]);
+    refused(&short, "/credentials/0", "no input `txet`");
+
+    step["inputs"]["text"]["credential"] = json!("yes");
+    refused(&using(step, json!({ "text": "hello" })), "/uses/inputs/text/credential", "`true`");
+    refused(&json!({ "name": "a", "script": "true", "credentials": ["a"] }), "/credentials", "`uses`");
+}
+
+#[test]
+fn the_domain_knows_the_credentials_of_each_standard_step() {
+    for step in standard_steps() {
+        let inputs = step.document["inputs"].as_object().expect("inputs");
+        let declared = Vec::from_iter(inputs.keys().filter(|name| inputs[*name]["credential"] == true));
+        assert_eq!(
+            declared,
+            escapement_domain::task::texts::standard_credentials(step.name),
+            "{}",
+            step.name
+        );
+    }
+}

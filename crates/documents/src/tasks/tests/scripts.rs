@@ -423,3 +423,13 @@ fn a_test_of_whether_a_variable_is_set_reads_it() {
         accepted(&task(test));
     }
 }
+
+#[test]
+fn a_script_beyond_the_parsers_budget_gets_only_the_checks_that_need_no_parser() {
+    let slow = "a=(".repeat(15_000);
+    let found = warned(&script(&format!("echo $UNSET\n{slow}"), json!({})));
+    assert!(matches!(&found[..], [only] if only.contains("too complex to parse")), "{found:?}");
+
+    refused(&script(&format!("#!/bin/sh\ncp a b\n{slow}"), json!({})), "/script", "the shell goes on");
+    accepted(&script(&format!("#!/bin/sh\nset -e\ncp a b\n{slow}"), json!({})));
+}

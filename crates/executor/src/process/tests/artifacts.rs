@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::*;
 use crate::FileRules;
 use crate::ProcessUsers;
-use crate::mask::Mask;
+use crate::mask::{Mask, SecretSearch};
 
 /// An id with the UUID version of steps.
 const STEP: ExecutionId = ExecutionId(8 << 76);
@@ -44,6 +44,13 @@ impl ArtifactExchange for MemoryExchange {
 impl ArtifactWriter for MemoryExchange {
     fn write(&mut self, bytes: Vec<u8>) -> BoxFuture<'_, io::Result<()>> {
         self.stored.lock().extend(bytes);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn take_back(&mut self, bytes: u64) -> BoxFuture<'_, io::Result<()>> {
+        let mut stored = self.stored.lock();
+        let kept = stored.len() - usize::try_from(bytes).expect("a small file");
+        stored.truncate(kept);
         Box::pin(async { Ok(()) })
     }
 
@@ -97,7 +104,9 @@ impl Scenario {
         let executor = ProcessExecutor::new(rules, work.clone(), launcher, clock()).expect("an executor");
         executor.use_exchange(Arc::new(self.exchange.clone()));
         let order = AttemptOrder { execution: STEP, timeout: self.timeout, ..order(Action::Process(action)) };
-        let secrets = SecretUse { mask: Mask::of(["hunter22"]), in_url: false, is_present: true };
+        let search = SecretSearch::new(&order.tenant, &order.action, &[("pw".into(), "hunter22".into())]);
+        let secrets =
+            SecretUse { mask: Mask::of(["hunter22"]), search, is_present: true, ..SecretUse::default() };
         let finished =
             executor.run_masked(order, secrets, self.output.clone(), CancellationToken::new()).await;
         assert_eq!(
@@ -303,6 +312,24 @@ async fn a_file_that_cannot_be_kept_fails_a_successful_program() {
         assert_eq!(finished.artifacts.len(), kept, "{script}");
         assert!(escapement_domain::execution::artifact::fits(&finished.artifacts));
     }
+}
+
+#[tokio::test]
+async fn a_file_with_a_secret_is_refused_and_the_others_are_kept() {
+    // The secret crosses the border of the first chunk.
+    let script = "printf one > a; truncate -s 262140 b; printf hunter22 >> b; printf two > c";
+    let scenario = Scenario::new();
+    let refused = scenario.run(keeping(&["a", "b", "c"], script)).await;
+    let error = error_of(&refused);
+    assert!(error.contains("`b`: it contains the secret `pw`"), "{error}");
+    assert!(error.contains("`secrets_in_artifacts: [pw]`"), "{error}");
+    assert_eq!(paths(&refused), ["a", "c"]);
+    assert_eq!(*scenario.exchange.stored.lock(), b"onetwo");
+
+    let mut declaring = keeping(&["a", "b", "c"], script);
+    declaring.extension.change(|it| it.secrets_in_artifacts = vec!["pw".into()]);
+    let kept = Scenario::new().run(declaring).await;
+    assert_eq!((paths(&kept), &kept.end), (vec!["a", "b", "c"], &exit(0)));
 }
 
 #[tokio::test]

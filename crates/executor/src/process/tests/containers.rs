@@ -107,7 +107,7 @@ fn start(
         AttemptOrder { timeout, ..order(Action::Container(action, escapement_domain::codec::Since)) };
     // The file of a token is named after its attempt, so the cleanup of a parallel test would remove it.
     order.fencing_token += u64::from(order.action.workspace().is_some());
-    let secrets = SecretUse { mask: Mask::of(["hunter2"]), in_url: false, is_present: true };
+    let secrets = SecretUse { mask: Mask::of(["hunter2"]), is_present: true, ..SecretUse::default() };
     let captured = Captured::new();
     (tokio::spawn(executor.run_masked(order, secrets, captured.clone(), cancel)), captured)
 }

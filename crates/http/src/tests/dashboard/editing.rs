@@ -8,7 +8,7 @@ use super::{get_page, submit};
 use crate::tests::{Api, ApiRequest, interval, manual, text, with};
 
 /// The value of a hidden field.
-fn hidden(page: &str, name: &str) -> String {
+pub(super) fn hidden(page: &str, name: &str) -> String {
     let (_, rest) = page.split_once(&format!("name=\"{name}\" value=\"")).expect(name);
     rest.split('"').next().expect("a value").replace("&#34;", "\"")
 }
@@ -161,7 +161,7 @@ async fn a_script_is_saved_from_the_form_and_its_history_shows_the_changed_lines
     let history = get_page(&api, &format!("/tasks/{id}/history"), Role::Admin).await.text;
     assert!(history.contains("<span>  a</span><del>- b</del><ins>+ c &#60;d</ins>"), "{history}");
 
-    for path in [format!("/tasks/{id}"), format!("/tasks/{id}?yaml"), format!("/tasks/{id}?definition")] {
+    for path in [format!("/tasks/{id}"), format!("/tasks/{id}?definition")] {
         let page = get_page(&api, &path, Role::Viewer).await.text;
         assert!(page.contains("DB_PASSWORD") && !page.contains("hunter2"), "{page}");
     }

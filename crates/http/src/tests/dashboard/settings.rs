@@ -192,6 +192,38 @@ async fn a_credential_is_shown_once_and_can_be_revoked() {
 }
 
 #[actix_web::test]
+async fn an_api_key_is_confirmed_rotated_and_revoked_with_a_choice_about_its_tasks() {
+    let api = Api::start_with(None);
+    let ann = api.token("ann", "acme", &[Role::Admin]);
+    let send = async |token: &str, path: &str, body: Value| {
+        api.send(ApiRequest::of(Method::POST, path).token(token).json(&body)).await
+    };
+    let status =
+        async |token: &str| api.send(ApiRequest::of(Method::GET, "/api/pools").token(token)).await.status;
+    let created = send(&ann, "/api/api-keys", json!({ "name": "ci", "roles": ["editor"] })).await.expect(201);
+    let old = created["token"].as_str().expect("a key");
+    send(old, "/api/scheduled-tasks", manual("nightly")).await.expect(201);
+
+    api.post("/api/disabled-users", &json!({ "subject": "ann" })).await.expect(204);
+    assert!(get_page(&api, "/settings/api-keys", Role::Admin).await.text.contains(">suspended with ann</a>"));
+    assert_error(&post(&api, "api-keys/confirm", "").await, "names");
+    assert_eq!(post(&api, "api-keys/confirm", "names=ci").await.status, 303);
+    assert_eq!(status(old).await, 200);
+
+    assert_error(&post(&api, "api-keys/ci/rotate", "overlap=soon").await, "overlap");
+    let rotated = post(&api, "api-keys/ci/rotate", "overlap=0s").await.text;
+    let new = between(&rotated, "class=\"copy\"><code>", "<").expect("a key");
+    assert_eq!([status(old).await, status(new).await], [401, 200]);
+
+    assert!(get_page(&api, "/settings/api-keys/ci/delete", Role::Admin).await.text.contains("nightly"));
+    assert_eq!(post(&api, "api-keys/ci/delete", "tasks=").await.status, 409);
+    api.key("cd", json!({})).await;
+    assert_eq!(post(&api, "api-keys/ci/delete", "tasks=to:key:cd").await.status, 303);
+    assert_eq!(status(new).await, 401);
+    assert_eq!(api.get("/api/scheduled-tasks").await.expect(200)["items"][0]["owner"], "key:cd");
+}
+
+#[actix_web::test]
 async fn an_escalation_step_never_inherits_the_credential_of_a_removed_one() {
     let api = Api::start_with(None);
     let step = |url: &str| json!({ "after": "5m", "channel": { "type": "slack", "url": url } });

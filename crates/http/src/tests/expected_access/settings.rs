@@ -30,6 +30,8 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         NoLimits,
         "GET:/settings/api-keys GET:/settings/api-keys/new POST:/settings/api-keys/new \
          GET:/settings/api-keys/{name}/delete POST:/settings/api-keys/{name}/delete \
+         GET:/settings/api-keys/{name}/rotate POST:/settings/api-keys/{name}/rotate \
+         GET:/settings/api-keys/confirm POST:/settings/api-keys/confirm \
          GET:/settings/grants GET:/settings/grants/new POST:/settings/grants/new \
          GET:/settings/grants/{name}/edit POST:/settings/grants/{name}/edit \
          GET:/settings/grants/{name}/delete POST:/settings/grants/{name}/delete",

@@ -246,7 +246,13 @@ async fn partial_runs_resolve_an_incident_only_when_all_failed_hosts_have_succee
         set_online(&api, &[absent], true);
     };
     let await_count = async |count: Value| {
-        while api.get(path).await.expect(200)["incidents"][0]["count"] != count {
+        loop {
+            // A skipped host has an incident of its own, as soon as the next list of problems is computed.
+            let incidents = api.get(path).await.expect(200)["incidents"].take();
+            let failure = incidents.as_array().into_iter().flatten().find(|it| it["kind"] != "left_out");
+            if failure.map_or(Value::Null, |it| it["count"].clone()) == count {
+                return;
+            }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };

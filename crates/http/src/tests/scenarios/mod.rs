@@ -3,6 +3,7 @@
 //! [`Client`] blocks, so that tables and closures can send requests. Nothing happens between two requests unless
 //! the test lets time pass or ends an attempt.
 
+mod api_keys;
 mod bad_calls;
 mod bad_input;
 mod batches;
@@ -24,6 +25,7 @@ mod occurrences;
 mod overlap;
 mod owners;
 mod relations;
+mod requesters;
 mod rights;
 mod running_again;
 mod schedules;

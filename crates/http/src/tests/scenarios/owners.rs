@@ -52,3 +52,21 @@ fn the_new_owner_becomes_the_author_of_the_calls() {
     admin.work(500);
     assert_status(&admin, &started, "succeeded");
 }
+
+#[test]
+fn a_limited_key_gets_no_task_that_refers_to_a_hidden_one() {
+    let admin = Client::start();
+    admin.key("qa", "operator", qa());
+    let nightly = json!({ "type": "cron", "expression": "0 2 * * *", "timezone": "UTC" });
+    for (other, status) in [(noop("hidden", &nightly), 422), (with(noop("visible", &nightly), qa()), 200)] {
+        let other = admin.create_id(&other);
+        let wait = json!({ "a": { "wait": { "task": other, "within": "1h" } } });
+        for task in [
+            noop(&unique("follows"), &json!({ "type": "after", "tasks": [other] })),
+            json!({ "name": unique("waits"), "trigger": nightly, "steps": wait }),
+            json!({ "name": unique("calls"), "steps": { "a": { "call": { "task": other } } } }),
+        ] {
+            give(&admin, &admin.create_id(&with(task, qa())), "key:qa").expect(status);
+        }
+    }
+}

@@ -13,9 +13,10 @@ use escapement_domain::command::AttemptOutcome;
 use escapement_domain::execution::artifact::{self, Artifact};
 use escapement_domain::identifier::{ExecutionId, NodeId};
 use escapement_domain::limits::{ARTIFACT_PATH_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
+use escapement_domain::task::action::Action;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::test_history::RESULTS_PATH;
-use escapement_executor::{AttemptFiles, FileContent, end_of};
+use escapement_executor::{AttemptFiles, FileContent, end_of, literal_credentials, secret_values};
 use escapement_formats::json::{ValidationError, shown};
 use tokio::sync::OwnedMutexGuard;
 
@@ -140,10 +141,23 @@ impl<'a> AgentService<'a> {
             Some((open.clone(), order_of(replica, open, token).ok()))
         });
         let Some((open, order)) = held else { return Ok(None) };
-        let (secrets, _) = order.and_then(|order| self.resolve_references(&order).ok()).unwrap_or_default();
-        let secrets: Vec<&str> = secrets.values().flatten().map(String::as_str).collect();
+        // A worker is given no secrets by reference, and cannot declare any.
+        let mut call = order.filter(|order| matches!(order.action, Action::Http(_)));
+        if let Some(order) = &mut call {
+            self.task_service().decrypt_values(order).map_err(invalid)?;
+        }
+        let (secrets, _) =
+            call.as_ref().and_then(|order| self.resolve_references(order).ok()).unwrap_or_default();
+        let named = Vec::from_iter(secrets.into_iter().filter_map(|(name, value)| Some((name, value.ok()?))));
+        let others =
+            call.as_mut().map(|it| [secret_values(it), literal_credentials(&mut it.action)].concat());
+        let secrets = named.iter().map(|(_, value)| value).chain(others.iter().flatten());
+        let secrets: Vec<&str> = secrets.map(String::as_str).collect();
         let writer = store.create(ArtifactKey { tenant: open.tenant, task: open.task, execution, token });
         let mut files = AttemptFiles::uploaded(writer, &secrets);
+        if let Some(order) = &call {
+            files.refuse_secrets(order, named);
+        }
         files.expect(plan.expectations);
         Ok(Some(Delivery {
             files,

@@ -41,6 +41,7 @@ use self::uploads::Uploads;
 use self::waiters::Waiters;
 use super::AgentService;
 use crate::executions::artifact_exchange::InputCache;
+use crate::limits::reservations::ClusterReservations;
 use crate::shards::attempt_files::{CopierState, IncomingFiles};
 use crate::{Service, ServiceError};
 
@@ -52,6 +53,8 @@ pub struct GatewayDependencies {
     pub output: Arc<CapturedOutput>,
     /// Stores uploaded artifacts. Without it, an attempt that keeps files fails.
     pub artifacts: Option<Arc<dyn ArtifactStore>>,
+    /// The quota that uploads for parameters have reserved.
+    pub reservations: Arc<dyn ClusterReservations>,
 }
 
 /// A node's memory of the agents that call it.

@@ -1,6 +1,6 @@
 //! Stores the output of external workers in the same uploads and batches as that of agents.
 //!
-//! Invariant: lines are acknowledged only once the log names this node as the one that stores them.
+//! Invariant: lines are acknowledged only once they are written, and the log names this node as the one that stores them.
 
 use escapement_domain::agent::AttemptUpdate;
 use escapement_domain::agent::protocol::Chunk;
@@ -37,6 +37,10 @@ impl AgentService<'_> {
         // After a gap, the previous node still has more of the output.
         let is_accepted = !chunks.is_empty() && from <= upload.position().chunks;
         upload.append_output(from, chunks);
+        // The worker may report its result to another node.
+        if let Some(writing) = upload.output.as_ref().and_then(|output| output.write_ahead()) {
+            writing.await.map_err(|_| ServiceError::Busy)?;
+        }
         let stored_on = Some(dependencies.node);
         if is_accepted && attempt.worker.storing_node() != stored_on {
             let agent = (row.tenant, attempt.worker.to_string().into());

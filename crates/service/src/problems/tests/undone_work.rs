@@ -170,7 +170,7 @@ async fn a_run_that_is_cancelled_because_its_owners_key_was_revoked_stays_listed
         .await;
     let run = scene.run(task).await;
 
-    access.revoke_api_key(&scene.ada, "ci").await.expect("revoked");
+    access.revoke_api_key(&scene.ada, "ci", crate::OwnedTasks::Stop).await.expect("revoked");
     scene.join("web-1").await;
     assert_eq!(scene.summary().await, ["blocked deploy", "(cancelled deploy)"]);
     assert_eq!(scene.problem(ProblemKind::Cancelled).await.execution, Some(run));
@@ -193,7 +193,7 @@ async fn the_tasks_of_a_disabled_owner_are_one_problem_before_any_of_them_is_due
     let bob = caller("bob", "acme", &[Role::Editor]);
     scene.create_as(&bob, "backup", json!({ "trigger": cron("0 12 * * *") })).await;
     scene.create_as(&bob, "restore", json!({})).await;
-    scene.node.service.access_service().set_user_disabled(&scene.ada, "bob", true).await.expect("disabled");
+    scene.node.service.access_service().disable_user(&scene.ada, "bob", Vec::new()).await.expect("disabled");
     assert_eq!(scene.summary().await, ["blocked backup, restore"]);
     assert_eq!(scene.node.service.schedule_service().upcoming(&scene.ada, 10).await.expect("listed"), []);
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, Cipher as _};
 use escapement_security::DataKeys;
 
-use super::{FOLDER, Index, Inner, remove_if_present, segment_file, stem};
+use super::{FOLDER, Index, Inner, read_part, remove_if_present, segment_file, stem};
 
 const CONTENT_BYTES: usize = ARTIFACT_CHUNK_BYTES as usize;
 const HEADER_BYTES: usize = 1 + 4 + 4;
@@ -147,6 +147,39 @@ impl SegmentWriter {
         Ok(())
     }
 
+    /// Removes the last `bytes` that were written.
+    pub(super) fn take_back(&mut self, bytes: u64) -> io::Result<()> {
+        let written = self.next.number * u64::from(ARTIFACT_CHUNK_BYTES) + self.pending.len() as u64;
+        let kept = written.checked_sub(bytes).ok_or(io::ErrorKind::InvalidInput)?;
+        let last = FramePosition::of(self.next.key, kept);
+        if last.number < self.next.number {
+            self.reopen(last)?;
+        }
+        self.pending
+            .truncate(usize::try_from(kept % u64::from(ARTIFACT_CHUNK_BYTES)).map_err(io::Error::other)?);
+        Ok(())
+    }
+
+    /// Makes a stored frame the pending one again, and removes it and all later ones from the disk.
+    fn reopen(&mut self, frame: FramePosition) -> io::Result<()> {
+        let path_of = |segment| self.store.path(&segment_file(frame.key, segment));
+        let path = path_of(frame.segment());
+        let (from, max_bytes) = frame.in_segment();
+        self.pending = frame.decode(&read_part(&path, from, max_bytes)?, self.store.options.keys.as_ref())?;
+
+        let segments = frame.number.div_ceil(FRAMES_PER_SEGMENT);
+        (segments..self.segments).try_for_each(|segment| remove_if_present(&path_of(segment)))?;
+        self.segments = segments;
+        self.next = frame;
+        self.segment = None;
+        if from > 0 {
+            let segment = OpenOptions::new().write(true).open(path)?;
+            segment.set_len(from)?;
+            self.segment = Some(segment);
+        }
+        Ok(())
+    }
+
     fn write_frame(&mut self) -> io::Result<()> {
         let options = &self.store.options;
         if options.disk_space.is_exhausted() {
@@ -186,7 +219,36 @@ impl SegmentWriter {
         File::open(self.store.path(FOLDER))?.sync_all()?;
         self.is_finished = true;
         self.store.queue_for_archive(index);
+        self.store.count_if_upload(index.key);
         Ok(())
+    }
+
+    /// A writer for another key in the same store.
+    pub(super) fn sibling(&self, key: ArtifactKey) -> Self {
+        Self::new(self.store.clone(), key)
+    }
+
+    pub(super) fn segments(&self) -> u64 {
+        self.segments
+    }
+
+    /// Appends the content of a segment to `target`, and removes it. Renaming would not do: frames authenticate their key.
+    pub(super) fn move_segment(&self, segment: u64, target: &mut Self) -> io::Result<()> {
+        let path = self.store.path(&segment_file(self.next.key, segment));
+        let first = segment * FRAMES_PER_SEGMENT;
+        for number in first..self.next.number.min(first + FRAMES_PER_SEGMENT) {
+            let position = FramePosition { number, ..self.next };
+            let (from, max_bytes) = position.in_segment();
+            let stored = read_part(&path, from, max_bytes)?;
+            target.write(&position.decode(&stored, self.store.options.keys.as_ref())?)?;
+        }
+        remove_if_present(&path)
+    }
+
+    /// Finishes `target`, to which all segments have been moved.
+    pub(super) fn finish_in(self, mut target: Self) -> io::Result<()> {
+        target.write(&self.pending)?;
+        target.finish()
     }
 }
 

@@ -71,6 +71,27 @@ async fn any_range_is_readable_across_frames_and_segments() {
 }
 
 #[tokio::test]
+async fn bytes_that_are_taken_back_leave_the_disk_and_later_ones_take_their_place() {
+    let chunk = ARTIFACT_CHUNK_BYTES as usize;
+    for (kept, refused) in [(0, chunk), (5, 3), (chunk, chunk), (chunk + 5, 32 * chunk)] {
+        let root = tempfile::tempdir().expect("a directory");
+        let artifacts = DiskArtifacts::open(options(root.path(), 1)).expect("opened");
+        let mut writer = artifacts.create(KEY);
+        writer.write([vec![1; kept], vec![2; refused]].concat()).await.expect("written");
+        writer.take_back(refused as u64).await.expect("taken back");
+        writer.write(vec![3; 2]).await.expect("written");
+        writer.finish().await.expect("finished");
+
+        assert_eq!(read(&artifacts, kept as u64, 2).await, Ok(vec![3; 2]));
+        if kept > 0 {
+            assert_eq!(read(&artifacts, kept as u64 - 1, 1).await, Ok(vec![1]));
+        }
+        let sizes = files(&root.path().join("1")).into_iter().map(|it| it.metadata().expect("a file").len());
+        assert!(sizes.sum::<u64>() < kept as u64 + 200, "{kept} and {refused}");
+    }
+}
+
+#[tokio::test]
 async fn content_is_encrypted_with_the_tenants_key_and_damage_is_detected() {
     let root = tempfile::tempdir().expect("a directory");
     let options = options(root.path(), 1);
@@ -176,4 +197,37 @@ async fn archived_artifacts_are_readable_on_every_node_until_they_are_pruned() {
     assert_eq!(files(&root.path().join("1")), Vec::<PathBuf>::new());
     assert_eq!(files(&archive.join("node-1")), [archive.join("node-1").join(ARCHIVED_KEYS)]);
     assert_eq!(read(&own, 0, 5).await, Err(ArtifactReadError::Gone(NodeId(1))));
+}
+
+#[tokio::test]
+async fn an_upload_is_counted_under_its_final_key_and_an_unfinished_one_leaves_nothing() {
+    let root = tempfile::tempdir().expect("a directory");
+    let open = || DiskArtifacts::open(options(root.path(), 1)).expect("opened");
+    let key_of = |bytes: usize| ArtifactKey { token: (1 << 63) | bytes as u64, ..KEY };
+    let chunk = ARTIFACT_CHUNK_BYTES as usize;
+    let mut content = (0..=250).collect::<Vec<u8>>().repeat(chunk / 7);
+    content.truncate(33 * chunk + 5);
+    let key = key_of(content.len());
+
+    let artifacts = open();
+    let mut writer = artifacts.create(key_of(64 << 20));
+    writer.write(content.clone()).await.expect("written");
+    assert_eq!(artifacts.uploads(KEY.tenant).await.expect("listed"), []);
+    writer.finish_as(key).await.expect("finished");
+    assert_eq!(artifacts.uploads(KEY.tenant).await.expect("listed"), [key]);
+    for offset in [0, 32 * chunk + 1, 33 * chunk] {
+        let range = ArtifactRange { node: NodeId(1), key, offset: offset as u64, bytes: 5 };
+        assert_eq!(artifacts.read(range).await.as_deref(), Ok(&content[offset..offset + 5]));
+    }
+
+    // As after a crash.
+    let mut unfinished = artifacts.create(key_of(64 << 20));
+    unfinished.write(vec![0; chunk]).await.expect("written");
+    std::mem::forget(unfinished);
+    let artifacts = open();
+    assert_eq!(files(&root.path().join("1")).len(), 3, "two segments and their index");
+    assert_eq!(artifacts.uploads(KEY.tenant).await.expect("listed"), [key]);
+
+    artifacts.prune(|_, _| true).await.expect("pruned");
+    assert_eq!(artifacts.uploads(KEY.tenant).await.expect("listed"), []);
 }

@@ -349,7 +349,7 @@ impl ApplyContext<'_> {
             let Some(step) = replica.wait_behind(run, blocker) else { return };
             let error = format!(
                 "deadlock: it waited {}, but {blocker} cannot proceed before this run has ended; claim pools in the steps after the wait",
-                replica.awaited_by(step).unwrap_or_default()
+                replica.awaited_by(step, &|task| replica.name_of(tenant, task)).unwrap_or_default()
             );
             (vec![step.clone()], error)
         };

@@ -261,10 +261,9 @@ impl Replica {
         self.workflow_run(run)?.awaited_date(step.into())
     }
 
-    /// The name of a task, or its ID if it is gone.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn name_of(&self, tenant: TenantId, task: TaskId) -> String {
+    /// The name of a task, or its ID if it is gone, for a text that is stored. [`crate::task::name`] must know that text, so
+    /// that it can hide the name from a reader.
+    pub(in crate::replica) fn name_of(&self, tenant: TenantId, task: TaskId) -> String {
         let header = self.task(tenant, task).and_then(|task| task.definition.header().ok());
         header.map_or_else(|| task.to_string(), |header| header.name.to_owned())
     }
@@ -272,7 +271,7 @@ impl Replica {
     /// What an open `wait` step waits for, as the object of "waiting". The text is stored in events.
     #[doc(hidden)]
     #[must_use]
-    pub fn awaited_by(&self, step: &Execution) -> Option<String> {
+    pub fn awaited_by(&self, step: &Execution, name_of: &dyn Fn(TaskId) -> String) -> Option<String> {
         let (.., planned) = self.step_of(step)?;
         let until = step.queued_at.plus(step.options().delay.unwrap_or_default());
         Some(match planned.step.wait()? {
@@ -280,7 +279,7 @@ impl Replica {
             Wait::TimeOfDay(second) => format!("until {} ({until})", Deadline::TimeOfDay(*second)),
             Wait::Task(..) | Wait::Previous(..) => {
                 let AwaitedDate { task, date, need } = self.awaited_date(step)?;
-                let name = self.name_of(step.tenant, task);
+                let name = name_of(task);
                 match need {
                     DateNeed::Success => format!("for `{name}` to succeed for {date}"),
                     DateNeed::AllDue | DateNeed::NoneDue => format!("for all runs of `{name}` for {date}"),
@@ -300,7 +299,8 @@ impl Replica {
         let error = match (&event, planned.step.wait(), planned.step.poll()) {
             (Event::TaskRequeued { .. }, Some(_), _) => return passed(open, None, now),
             (Event::TaskTimedOut { .. }, Some(wait), _) => {
-                let awaited = self.awaited_by(open).unwrap_or_default();
+                let awaited =
+                    self.awaited_by(open, &|task| self.name_of(open.tenant, task)).unwrap_or_default();
                 format!("gave up after {} of waiting {awaited}", wait.within().unwrap_or_default())
             }
             (Event::TaskTimedOut { cause: GiveUpCause::ExecutionTimeout, .. }, _, Some(poll)) => {

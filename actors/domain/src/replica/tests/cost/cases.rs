@@ -234,7 +234,15 @@ impl Case {
         if self.work == Work::Http {
             let (method, url) = ("POST".into(), "https://example.com".into());
             let (headers, completion) = (BTreeMap::new(), Completion::Response);
-            return Action::Http(HttpAction { method, url, headers, body: None, completion, junit: false });
+            return Action::Http(HttpAction {
+                method,
+                url,
+                headers,
+                body: None,
+                completion,
+                junit: false,
+                secrets_in_artifacts: Vec::new(),
+            });
         }
 
         let mut action = Action::Process(ProcessAction::new("/bin/sh"));
@@ -242,8 +250,10 @@ impl Case {
             extension.script = Some(Script::new("true", InterpreterSource::Default));
             extension.inherited = ["A".into()].into();
             extension.uses = Some("sql".into());
+            extension.credentials = ["url".into()].into();
             extension.path = vec!["/opt/bin".into()];
             extension.millicpus = Some(500);
+            extension.secrets_in_artifacts = vec!["a".into()];
             extension.checkout = (has_workspace && self.work == Work::Workspace).then(Box::default);
             extension.reboots = self.work == Work::Script && self.items == Items::Rollout;
             extension.workspace = (has_workspace && self.work == Work::Workspace).then(|| Workspace {

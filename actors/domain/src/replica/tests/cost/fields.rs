@@ -44,7 +44,7 @@ impl Seen {
             note! { self, parameter, Parameter { schema, default, from } }
         }
         for action in definition.action.leaves() {
-            note! { self, action.extension(), ActionExtension { script, inherited, workspace, reboots, uses, path, checkout, millicpus } }
+            note! { self, action.extension(), ActionExtension { script, inherited, workspace, reboots, uses, path, checkout, millicpus, secrets_in_artifacts, credentials } }
         }
         definition.workspace().into_iter().for_each(|workspace| self.workspace(workspace));
         definition.hosts.iter().for_each(|hosts| self.hosts(hosts));

@@ -149,7 +149,7 @@ impl World {
 
 /// A copy of a task under another ID. Its name is unique and as long as before, so that the size stays the same.
 fn copy_of(task: &NewTask, definition: &Definition, id: TaskId) -> NewTask {
-    let name = format!("{:n>width$}", id.0, width = definition.name.len());
+    let name = format!("{:n>width$}", id.0, width = definition.name.unscoped().len()).into();
     NewTask {
         task: id,
         definition: Sealed::definition(&Definition { name, ..definition.clone() }),

@@ -98,9 +98,18 @@ fn security() -> Vec<Case> {
                 since: Since,
             }));
             world.submit(Request::Security(SecurityRequest::DisableUser {
+                kept_keys: Vec::new(),
                 subject: item.name().into(),
                 since: Since,
             }));
+        }),
+        Case::new("ended sessions", |world, item| {
+            for number in 0..4 {
+                let id = crate::session::SessionId { began_at: Timestamp(0), number };
+                let session = crate::session::EndedSession { id, expires_at: None };
+                let request = Request::Security(SecurityRequest::SignOut { session, since: Since });
+                world.submit_as(&item.name(), request);
+            }
         }),
         Case::new("grants", |world, item| {
             let (subject, role) = (item.name().into(), "viewer".into());
@@ -239,7 +248,7 @@ fn watching() -> Vec<Case> {
         Case::new("monitors", |world, item| {
             let action = Action::Queue { queue: monitor::QUEUE.into(), payload: None };
             let monitor = Definition { action, queue_timeout: Some(Span::minutes(1)), ..definition() };
-            world.define(item.task(), &Definition { name: item.name(), ..monitor });
+            world.define(item.task(), &Definition { name: item.name().into(), ..monitor });
             let digests = vec![item.digest().0];
             let issue =
                 MonitorRequest::IssueKeys { task: Some(item.task()), generation: 1, digests, since: Since };

@@ -25,7 +25,7 @@ pub(super) fn cases() -> Vec<Case> {
 }
 
 fn described(item: Item) -> Definition {
-    Definition { name: item.name(), description: item.text(), ..manual() }
+    Definition { name: item.name().into(), description: item.text(), ..manual() }
 }
 
 fn job(queue: &str) -> Definition {

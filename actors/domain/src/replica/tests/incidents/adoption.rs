@@ -8,7 +8,7 @@ use crate::notification::{Delivery, FailureStreak, Settlement};
 fn with_streaks(streaks: &[(u128, bool, u8)]) -> Fixture {
     let mut fixture = Fixture::on_format(16);
     for task in 1..=3 {
-        fixture.world.create(task, &Definition { name: format!("t{task}"), ..definition() }, None);
+        fixture.world.create(task, &Definition { name: format!("t{task}").into(), ..definition() }, None);
     }
     let version = fixture.put();
     let since = fixture.now();

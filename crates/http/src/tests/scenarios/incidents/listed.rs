@@ -226,7 +226,7 @@ fn a_revoked_key_is_one_incident_for_twenty_tasks_and_a_cancelled_run() {
         deploy.create(&noop(&format!("task-{number}"), &daily()));
     }
     let job = run(&deploy, &deploy.create_id(&queued("job", "idle")));
-    api.send("DELETE", "/api/api-keys/deploy", None).expect(204);
+    api.send("DELETE", "/api/api-keys/deploy?stop_tasks=true", None).expect(204);
     lease(&api, "idle", &json!({ "worker": "w" }));
     api.pass(DAY_MS);
     assert_status(&api, &job, "cancelled");

@@ -4,7 +4,9 @@
 //! searched for the markers and ids. A new route fails here until it has been called successfully.
 
 mod exceptions;
+mod kinds;
 mod names;
+mod predecessors;
 mod repeated_forms;
 mod requests;
 mod world;

@@ -59,6 +59,7 @@ const WITHOUT_EFFECT: &[&str] = &[
     "/notifications/{name}/undelivered/discard",
     "/notifications/{name}/undelivered/{number}/discard",
     "/settings/agent-tokens/{name}/delete",
+    "/settings/api-keys/confirm",
 ];
 
 /// Forms whose effect has no idempotency key, in the API as well: a message that is sent at once, and new credentials.
@@ -70,8 +71,9 @@ const KNOWN_TO_ONE_NODE: [&str; 4] = [
 ];
 
 /// Forms that show a new credential instead of redirecting.
-const SHOW_A_CREDENTIAL: [&str; 4] = [
+const SHOW_A_CREDENTIAL: [&str; 5] = [
     "/settings/api-keys/new",
+    "/settings/api-keys/{name}/rotate",
     "/settings/agent-tokens/new",
     "/settings/hooks/new",
     "/settings/hooks/{name}/rotate",

@@ -4,14 +4,15 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use escapement_domain::by_date::DateRequest;
 use escapement_service::test_results::TestResultService;
 
 use super::super::*;
-use super::Reader;
 use super::exceptions::Fact;
 use super::exceptions::Relation::{
     self, Callee, Caller, Leased, NestedCallee, Predecessor, Successor, Unrelated,
 };
+use super::{Reader, kinds};
 
 /// Every marker begins with this.
 pub(super) const PREFIX: &str = "zq";
@@ -19,6 +20,8 @@ pub(super) const PREFIX: &str = "zq";
 pub(super) const CREDENTIAL: &str = "hunter2";
 /// The idempotency key of a hidden start.
 pub(super) const HIDDEN_START: &str = "known-key";
+/// The date for which a visible join lacks one of its hidden predecessors.
+pub(super) const JOINED_DATE: &str = "2026-02-27";
 const OUTPUT: &str = "printed-by-";
 const UUID_BYTES: usize = 36;
 const RELATIONS: [Relation; 7] = [Unrelated, Callee, NestedCallee, Caller, Predecessor, Successor, Leased];
@@ -40,7 +43,7 @@ pub(super) struct World {
 }
 
 /// It has only letters, so that no encoding changes it.
-fn marker(relation: Relation, fact: Fact) -> String {
+pub(super) fn marker(relation: Relation, fact: Fact) -> String {
     format!("{PREFIX}{relation:?}{fact:?}x").to_lowercase()
 }
 
@@ -109,6 +112,8 @@ impl World {
             world.start(&roots);
             while QUEUES.map(|queue| world.complete_jobs(queue, outcome)).contains(&true) {}
         }
+        let daily = world.add_dates();
+        world.add_every_kind(&daily);
         world.add_other_kinds();
         world.start(&roots);
         lease(&world.admin, "shared", &json!({ "worker": "w", "max": 2 }));
@@ -248,6 +253,81 @@ impl World {
     /// A hidden task on a queue that the key names.
     fn add_leased(&mut self) -> String {
         self.add(Some(Leased), "", job(Some(Leased), "named"))
+    }
+
+    /// Visible tasks that lack the success of a hidden one: a join by date, a run that waits, a run that has given up, and a
+    /// successor that misses its deadline. Returns a hidden daily task.
+    fn add_dates(&mut self) -> String {
+        let trigger = json!({ "trigger": { "type": "cron", "expression": "0 23 * * *" } });
+        let [load, done] = [("load", "idle"), ("done", "dated")].map(|(name, queue)| {
+            self.add(Some(Predecessor), name, with(job(Some(Predecessor), queue), trigger.clone()))
+        });
+        let join = json!({ "trigger": { "type": "after", "tasks": [load, done], "by": "date" } });
+        self.add(None, "joined", with(job(None, "idle"), join));
+        self.admin
+            .post(&format!("/api/scheduled-tasks/{done}/run"), &json!({ "date": JOINED_DATE }))
+            .expect(202);
+        self.complete_jobs("dated", "succeeded");
+
+        let soon = json!({ "type": "once", "at": self.admin.instant_in(1_000) });
+        let wait = |within: &str| json!({ "wait": { "task": load, "within": within } });
+        let previous = json!({ "wait": { "task": load, "date": "previous", "within": "12h" } });
+        let steps = json!({ "build": wait("12h"), "previous": previous });
+        self.add(None, "awaiting", json!({ "trigger": soon, "steps": steps }));
+        self.add(None, "expired", json!({ "trigger": soon, "steps": { "build": wait("1s") } }));
+        let late = self.add(
+            Some(Predecessor),
+            "late",
+            with(job(Some(Predecessor), "idle"), json!({ "trigger": soon })),
+        );
+        let next_minute =
+            json!({ "deadline": self.admin.instant_in(61_000)["2026-03-01T".len()..][.."12:00".len()] });
+        self.add(None, "overdue", with(with(job(None, "idle"), after(&late)), next_minute));
+
+        // This is the leader's work.
+        let node = self.admin.node();
+        self.admin.pass(1_000);
+        node.advance(61_000);
+        let now = node.service.now();
+        let requests = node.machine.read(|replica| {
+            let steps = replica.executions().values().filter(|open| open.id.is_step());
+            let waits = steps.flat_map(|open| open.waits().map(move |(_, wait)| (open.id, wait)));
+            let risks = replica.deadlines_at_risk(None, now).risks;
+            [Request::WaitsOver(waits.collect()), DateRequest::Warn(risks).into()]
+        });
+        for request in requests {
+            node.scheduler(request);
+        }
+        load
+    }
+
+    /// A visible task after hidden ones with every kind of trigger and step. `daily` is a hidden task for them to refer to.
+    fn add_every_kind(&mut self, daily: &str) {
+        let listed = self.tasks.len();
+        let mut hidden = Vec::new();
+        for (number, kind) in kinds::triggers(daily).into_iter().enumerate() {
+            let fields = with(job(Some(Predecessor), "idle"), json!({ "trigger": kind.sample }));
+            hidden.push(self.add(Some(Predecessor), &format!("trigger{number}"), fields));
+        }
+        let steps = kinds::steps(daily).into_iter().enumerate();
+        let steps =
+            steps.map(|(number, kind)| (format!("{}{number}", marker(Predecessor, Fact::Step)), kind.sample));
+        let workflow =
+            self.add(Some(Predecessor), "steps", json!({ "steps": Value::Object(steps.collect()) }));
+        self.start(std::slice::from_ref(&workflow));
+        hidden.push(workflow);
+
+        // One check refuses all hidden ids alike, so no request needs these.
+        self.tasks.truncate(listed);
+        let trigger = json!({ "type": "after", "tasks": hidden, "by": "order" });
+        self.add(None, "after-all", with(job(None, "idle"), json!({ "trigger": trigger })));
+
+        let definitions = self.admin.node().machine.read(|replica| {
+            let tasks = replica.tasks().iter().filter(|task| self.relation(&task.id.to_string()).is_some());
+            Vec::from_iter(tasks.map(|task| task.definition.open_definition().expect("a definition")))
+        });
+        let missing = kinds::missing_from(&definitions);
+        assert!(missing.is_empty(), "no hidden task has these kinds: {missing:?}");
     }
 
     /// A hidden and a visible task of each other kind, and hidden ones that were visible or are deleted.

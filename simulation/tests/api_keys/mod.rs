@@ -1,0 +1,52 @@
+//! API keys keep their invariants under faults, and the checker finds their planted bugs.
+
+use escapement_domain::planted::Defect;
+use escapement_simulation::invariants::api_keys::judge;
+use escapement_simulation::plants::{Plant, Planted};
+use escapement_simulation::profile::Profile;
+use escapement_simulation::world::api_keys;
+
+fn number(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
+}
+
+#[track_caller]
+fn check_passes(profile: Profile, active_ms: u64) {
+    // Seed 2 has three nodes, which cost half as much as five.
+    let first = number("FIRST_SEED", 2);
+    for seed in first..first + number("KEY_SEEDS", 1) {
+        let (evidence, probes) =
+            api_keys::run(seed, profile, active_ms, Planted::NOTHING).expect("a runtime");
+        let (found, coverage) = judge(&evidence, &probes);
+        println!("{profile} {seed}: {coverage:?}");
+        assert!(found.is_empty(), "{profile} {seed}: {}", found[0]);
+        assert!(coverage.overlapping > 0 && coverage.suspended > 0, "{profile} {seed}: too little happened");
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn api_keys_keep_their_invariants_in_a_short_run() {
+    check_passes(Profile::Calm, 15_000);
+}
+
+#[test]
+#[ignore = "long"]
+fn api_keys_keep_their_invariants_under_faults() {
+    check_passes(Profile::Storm, 120_000);
+}
+
+#[test]
+#[ignore = "long"]
+fn the_planted_bugs_of_api_keys_are_found() {
+    for (defect, invariant) in
+        [(Defect::OverlookedKey, "key-suspended"), (Defect::EndlessOverlap, "key-ended")]
+    {
+        let planted = Planted::with(Plant::Defect(defect)).expect("the feature");
+        let finds = |seed| {
+            let (evidence, probes) = api_keys::run(seed, Profile::Calm, 30_000, planted).expect("a runtime");
+            judge(&evidence, &probes).0.iter().any(|found| found.invariant == invariant)
+        };
+        assert!((2..=10).any(finds), "{invariant} does not find {defect:?}");
+    }
+}
