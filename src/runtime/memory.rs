@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::Log as _;
+use escapement_agent::memory_total;
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::memory::MemoryRequest;
@@ -26,7 +27,7 @@ pub(super) fn keep_limits_current(
     let service = node.service.clone();
     let group = node.group.clone();
     let leadership = node.log.leadership();
-    let bytes = memory_below(Path::new("/"));
+    let bytes = memory_total(Path::new("/")).map(|bytes| bytes - bytes % GRANULARITY_BYTES);
     if bytes.is_none() {
         tracing::warn!("cannot read this node's memory size: set a limit with `escapement quota memory`");
     }
@@ -74,48 +75,6 @@ fn log_high_accounts(state: &Replica) {
             state.high_account(Some(number)).filter(|it| !it.is_cluster || number == TenantId::CLUSTER);
         if let Some(usage) = high {
             tracing::warn!(tenant = &*tenant.name, %usage, "memory use has reached 80 % of its limit");
-        }
-    }
-}
-
-/// The machine's memory, or the lowest limit of this process's cgroup and its ancestors.
-fn memory_below(root: &Path) -> Option<u64> {
-    let read = |path: &Path| std::fs::read_to_string(root.join(path)).unwrap_or_default();
-    let total = |line: &str| line.strip_prefix("MemTotal:")?.strip_suffix("kB")?.trim().parse::<u64>().ok();
-    let mut sizes =
-        Vec::from_iter(read(Path::new("proc/meminfo")).lines().find_map(total).map(|kib| kib << 10));
-
-    for line in read(Path::new("proc/self/cgroup")).lines() {
-        let (mount, file, own) = match line.split_once(':').and_then(|(_, rest)| rest.split_once(":/")) {
-            Some(("", own)) => ("sys/fs/cgroup", "memory.max", own),
-            Some(("memory", own)) => ("sys/fs/cgroup/memory", "memory.limit_in_bytes", own),
-            _ => continue,
-        };
-        for cgroup in Path::new(own).ancestors() {
-            sizes.extend(read(&Path::new(mount).join(cgroup).join(file)).trim().parse::<u64>());
-        }
-    }
-    sizes.into_iter().min().map(|bytes| bytes - bytes % GRANULARITY_BYTES)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_lowest_limit_of_the_machine_and_the_cgroups_counts() {
-        let root = tempfile::tempdir().unwrap();
-        for (file, text, expected) in [
-            ("proc/self/cgroup", "4:memory:/docker/1\n0::/pod/node\n", None),
-            ("proc/meminfo", "MemTotal:        8388700 kB\nMemFree: 1 kB\n", Some(8 << 30)),
-            ("sys/fs/cgroup/pod/node/memory.max", "max\n", Some(8 << 30)),
-            ("sys/fs/cgroup/pod/memory.max", "2147483648\n", Some(2 << 30)),
-            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "1073741824\n", Some(1 << 30)),
-        ] {
-            let path = root.path().join(file);
-            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            std::fs::write(path, text).unwrap();
-            assert_eq!(memory_below(root.path()), expected, "{file}");
         }
     }
 }

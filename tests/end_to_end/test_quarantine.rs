@@ -88,6 +88,22 @@ fn a_quarantine_outlasts_apply_and_deletion_and_can_be_undone() {
 }
 
 #[test]
+fn a_case_is_refused_if_the_runner_of_its_step_would_leave_out_another() {
+    let development = Development::start();
+    let api = development.api();
+    let report = RUNNER.replace("bank", "shop").replace("pays\"/>", "pays/late\"/>");
+    let script = format!("echo $(escapement tests quarantined --for=go); {report}");
+    let steps = json!([{ "name": "suite", "script": script, "junit": "report.xml" }]);
+    let task = api.create_id(&json!({ "name": "nightly", "steps": steps }));
+    await_status(&api, &run(&api, &task), "failed");
+
+    let body = json!({ "case": "shop::pays", "until": "2099-01-01T00:00:00Z", "reason": "slow" });
+    let problem = api.post(&format!("/api/scheduled-tasks/{task}/tests/exemptions"), &body).expect(422);
+    assert!(problem.to_string().contains("shop::pays/late"), "{problem}");
+    quarantine(&api, "shop::pays/late");
+}
+
+#[test]
 fn the_exit_code_stands_in_a_step_that_has_asked_for_the_quarantined_cases() {
     let development = Development::start();
     let api = development.api();

@@ -5,6 +5,7 @@
 
 Each project has failing cases, and passing ones whose names begin alike. A task runs the project in two steps. With the
 failing cases in quarantine, the first step must run exactly the others, and the second exactly the quarantined ones.
+A case that its runner cannot leave out alone must be refused.
 Needs what reports.py does, and gotestsum. Go is left out unless it is version 1.20 or later.
 """
 
@@ -32,6 +33,9 @@ class Suite:
     fail_fast: str
     failing: int
     passing: int
+    # The last parts of the failing cases that cannot be quarantined.
+    refused: tuple[str, ...] = ()
+    project: str = ""
 
 
 MAVEN = (
@@ -39,15 +43,18 @@ MAVEN = (
     "mvn --batch-mode --settings settings.xml "
     f"org.apache.maven.plugins:maven-surefire-plugin:{reports.SUREFIRE.name}:test"
 )
+GO = "gotestsum --junitfile report.xml -- ./..."
 SUITES = [
     Suite("pytest", "pytest --junitxml=report.xml", "report.xml", "-x", 2, 2),
-    Suite("jest", "jest --runInBand --reporters=jest-junit", "junit.xml", "--bail", 2, 1),
-    Suite("mocha", reports.MOCHA, "report.xml", "--bail", 1, 1),
-    Suite("mocha", "mocha --reporter mocha-junit-reporter", "test-results.xml", "--bail", 1, 1),
+    Suite("pytest", "pytest --junitxml=report.xml", "report.xml", "-x", 1, 1, project="django"),
+    Suite("jest", "jest --runInBand --reporters=jest-junit", "junit.xml", "--bail", 3, 1),
+    Suite("mocha", reports.MOCHA, "report.xml", "--bail", 2, 1),
+    Suite("mocha", "mocha --reporter mocha-junit-reporter", "test-results.xml", "--bail", 2, 1),
     Suite("playwright", "playwright test", "report.xml", "-x", 1, 3),
     Suite("maven", MAVEN, "target/surefire-reports/TEST-*.xml", "-Dsurefire.skipAfterFailureCount=1", 1, 1),
     # The parent of a failed subtest fails too.
-    Suite("go", "gotestsum --junitfile report.xml -- ./...", "report.xml", "-failfast", 3, 2),
+    Suite("go", GO, "report.xml", "-failfast", 3, 2, ("TestTax",)),
+    Suite("go", GO, "report.xml", "", 3, 2, ("TestRoutes", "TestRoutes/GET_/users"), "routes"),
 ]
 
 
@@ -63,7 +70,7 @@ def check(suite: Suite, binary: str, api: Any, place: Path) -> bool:
         reports.write_project("surefire", place / name)
         for source in (place / name).glob("*.java"):
             source.unlink()
-    reports.write_project(f"without-{suite.runner}", place / name)
+    reports.write_project(f"without-{suite.project or suite.runner}", place / name)
 
     def command_line(*arguments: str) -> str:
         environment = {"ESCAPEMENT_ADDRESS": f"http://127.0.0.1:{api.port}", "ESCAPEMENT_TOKEN": api.token}
@@ -75,7 +82,8 @@ def check(suite: Suite, binary: str, api: Any, place: Path) -> bool:
         common = {"junit": suite.junit, "directory": str(place / name)}
         steps = [
             {**common, "name": "suite", "script": f"{suite.command} {option} $({ask})"},
-            {**common, "name": "quarantined", "script": f"{suite.command} $({ask} --only)", "allow_failure": True},
+            {**common, "name": "quarantined", "script": f"{suite.command} $({ask} --only)", "allow_failure": True,
+             "when": "always"},
         ]
         task = {"name": name, "env": reports.runner_environment(place), "steps": steps}
         task_id = api.ask("PUT", f"/api/scheduled-tasks/by-name/{name}", task)["id"]
@@ -88,15 +96,25 @@ def check(suite: Suite, binary: str, api: Any, place: Path) -> bool:
     first, cases = run("")
     failing, passing = cases.get(("suite", "failed"), set()), cases.get(("suite", "passed"), set())
     until = time.strftime("%Y-%m-%d", time.gmtime(time.time() + 2 * 86_400))
+    quarantined = set()
     for case in failing:
-        command_line("tests", "quarantine", name, case, "--until", until, "--reason", "known")
+        if command_line("tests", "quarantine", name, case, "--until", until, "--reason", "known"):
+            quarantined.add(case)
     second, cases = run(suite.fail_fast)
 
-    # Without its failing subtest, a parent passes.
-    parents = {case for case in failing if any(other.startswith(f"{case}/") for other in failing)}
-    found = (first, len(failing), len(passing), second, cases)
-    split = {("suite", "passed"): passing | parents, ("quarantined", "failed"): failing}
-    expected = ("failed", suite.failing, suite.passing, "succeeded", split)
+    refused = failing - quarantined
+    # A parent in Go runs with each of its subtests, and fails with them.
+    parents = {case for case in failing if any(other.startswith(f"{case}/") for other in quarantined)}
+    still_failing = refused if refused - parents else set()
+    split = {("suite", "passed"): passing | (parents - still_failing), ("quarantined", "failed"): quarantined | parents}
+    if still_failing:
+        split["suite", "failed"] = still_failing
+    # To reach `GET /orders/7`, Go also runs `GET /orders`.
+    if on_the_way := {case for case in passing if any(other.startswith(f"{case}/") for other in quarantined)}:
+        split["quarantined", "passed"] = on_the_way
+    status = "failed" if still_failing else "succeeded"
+    found = (first, len(failing), len(passing), {case.partition("::")[2] for case in refused}, second, cases)
+    expected = ("failed", suite.failing, suite.passing, set(suite.refused), status, split)
     print(f"{name}: ok" if found == expected else f"{name}: FAILED\n{found}\n{expected}\n{command_line('logs', name)}")
     return found == expected
 

@@ -15,6 +15,7 @@ mod joining;
 mod journal;
 mod kubernetes;
 mod ledger;
+mod memory;
 mod options;
 mod origin;
 mod process_identity;
@@ -44,6 +45,7 @@ pub use journal::{TRAVERSABLE, create_directory};
 #[doc(hidden)]
 pub use ledger::DiskLedger;
 #[doc(hidden)]
+pub use memory::memory_total;
 pub use options::{RunOptions, check_file};
 #[doc(hidden)]
 pub use run::{run, run_on_thread};

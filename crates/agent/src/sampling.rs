@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::cluster::{HttpCluster, body_of};
 use super::disk::{disk_space, paced};
+use super::memory::memory_available;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 1024;
@@ -36,7 +37,7 @@ fn measure(data: &Path) -> HostSample {
     let read = |file| std::fs::read_to_string(file).unwrap_or_default();
     HostSample {
         load: load_in(&read("/proc/loadavg"), &read("/proc/stat")),
-        memory_free: available_bytes(&read("/proc/meminfo")),
+        memory_free: memory_available(Path::new("/")),
         disk_free: disk_space(data).ok().map(|space| space.free),
         programs: running_programs::measure(),
         addresses: Vec::new(),
@@ -49,11 +50,6 @@ fn load_in(averages: &str, statistics: &str) -> Option<f64> {
     let processors =
         statistics.lines().filter(|line| line.starts_with("cpu") && !line.starts_with("cpu ")).count();
     (processors > 0).then(|| (load / processors as f64 * 100.0).round() / 100.0)
-}
-
-fn available_bytes(memory: &str) -> Option<u64> {
-    let line = memory.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?;
-    line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1_024)
 }
 
 #[derive(Deserialize)]
@@ -98,9 +94,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn load_is_per_processor_and_free_memory_includes_the_page_cache() {
+    fn load_is_per_processor() {
         assert_eq!(load_in("3.00 0.40 0.10 2/300 77\n", "cpu  1 2\ncpu0 1\ncpu1 1\nintr 5\n"), Some(1.5));
         assert_eq!(load_in("", ""), None);
-        assert_eq!(available_bytes("MemFree:  1 kB\nMemAvailable:   2048 kB\n"), Some(2 << 20));
     }
 }

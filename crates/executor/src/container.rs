@@ -22,7 +22,9 @@ use std::time::Duration;
 
 use escapement_domain::task::action::{ContainerAction, ProcessLimits, Pull};
 use escapement_domain::task::script::Script;
-use escapement_formats::container::{ATTEMPT_FILES, check_container_variable, check_mount_path};
+use escapement_formats::container::{
+    ATTEMPT_FILES, check_container_variable, check_mount_path, cpu_limit_options,
+};
 use serde::{Deserialize, Serialize};
 
 use super::launcher::Launch;
@@ -153,12 +155,9 @@ impl<'a> Container<'a> {
         let sandbox = launch.files.sandbox.take();
         args.extend(sandbox.filter(|sandbox| !sandbox.network).map(|_| "--network=none".to_owned()));
         args.extend(limit_options(limits));
-        let cpus = self
-            .action
-            .extension
-            .millicpus
-            .map(|count| format!("--cpus={}.{:03}", count / 1_000, count % 1_000));
-        args.extend(cpus);
+        args.extend(
+            self.action.extension.millicpus.into_iter().flat_map(|count| cpu_limit_options(count.into())),
+        );
         args.extend(self.mounts.iter().cloned());
         args.extend(share_attempt_files(&launch.directory, keeps_files, self.action)?);
         if let Some(workspace) = launch.workspace.as_deref().map(Path::to_string_lossy) {

@@ -26,6 +26,13 @@ const TRANSPORTS: [&str; 10] = [
     "tarball",
 ];
 
+/// The options that limit a container to this many thousandths of a processor. `--cpus` means the same, but Docker refuses it
+/// if the host has fewer processors.
+#[must_use]
+pub fn cpu_limit_options(millicpus: u128) -> [String; 2] {
+    ["--cpu-period=100000".to_owned(), format!("--cpu-quota={}", millicpus.saturating_mul(100))]
+}
+
 /// Checks that a text is a reference to an image in a registry.
 ///
 /// # Errors

@@ -18,7 +18,7 @@ from django.utils.functional import lazystr
 
 import nodes
 import postgres
-from escapement import ApiError, Client, JobNotFound, OutboxJob, Unreachable, paginate
+from escapement import ApiError, Client, JobNotFound, OutboxJob, PermanentError, Unreachable, paginate
 from escapement.testing import TestCluster
 from shop import app, mail
 from shop.tasks import backend, backend_async, locking, report, ship
@@ -393,6 +393,18 @@ def test_using_sets_the_queue_the_priority_and_the_time(portable):
         fake.advance("2m")
         found = portable.add.get_result(later.id)
         assert (found.return_value, found.task.queue_name) == (2, "mail")
+
+
+def test_returned_bytes_become_text_as_in_django(portable):
+    with TestCluster(mail) as fake:
+        text = portable.encoded.using(queue_name="mail").enqueue("ü", "utf-8")
+        fake.advance("1m")
+        expected = portable.encoded.using(backend="immediate").enqueue("ü", "utf-8").return_value
+        assert portable.encoded.get_result(text.id).return_value == expected == {"texts": ["ü", [97]]}
+
+        portable.encoded.using(queue_name="mail").enqueue("ü", "latin-1")
+        with pytest.raises(PermanentError):
+            fake.advance("1m")
 
 
 def test_only_its_own_queue_schedules_a_task_of_django(portable):

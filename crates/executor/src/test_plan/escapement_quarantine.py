@@ -15,13 +15,12 @@ from typing import Any
 NO_TESTS_COLLECTED = 5
 
 
-def pytest_addoption(parser: Any) -> None:
+def pytest_addoption(parser: Any, pluginmanager: Any) -> None:
     parser.addoption("--only-quarantined", action="store_true", help="run only the quarantined cases")
 
-
-def pytest_load_initial_conftests(early_config: Any) -> None:
-    """Restores the project's own `pythonpath`, which the option that finds this file has replaced."""
-    file = early_config.inipath
+    # The option that finds this file has replaced the project's own `pythonpath`. This is the only hook that runs
+    # before installed plugins are imported, and those may need it: pytest-django imports the settings.
+    file = pluginmanager.get_plugin("pytestconfig").inipath
     if file is not None:
         sys.path[:0] = [str(file.parent / directory) for directory in configured_paths(file)]
 

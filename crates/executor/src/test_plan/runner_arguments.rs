@@ -8,11 +8,17 @@ use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
 
-use crate::junit::{is_stand_in, numbered};
+use escapement_domain::task::action::Action;
+
+use crate::junit::{commands_of, is_stand_in, numbered};
 
 const PLUGIN: &str = "escapement_quarantine";
 /// Playwright compares a title together with its tags.
-const TAGS: &str = r"(?:\x20@\S+)*";
+const TAGS: &str = r"(?:\s+@\S+)*";
+/// What is between two titles. A report's names are trimmed, so the white space at the ends of a title is unknown.
+const GAP: &str = r"\s+";
+/// Where a full name has `::`, which either separates two titles or is part of one.
+const GAP_OR_COLONS: &str = r"(?:\s+|::)";
 
 /// A test runner whose arguments are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,10 +59,15 @@ fn literal(text: &str) -> String {
     pattern
 }
 
-/// As [`literal`], for a name in which a report has put `separator` between titles. A title may have it too.
-fn joined(name: &str, separator: &str, between: &str) -> String {
-    Vec::from_iter(name.split(separator).map(literal))
-        .join(&format!(r"(?:{between}\x20|{})", literal(separator)))
+/// The selector of the same titles if every `::` separates two of them, in a form that can be compared.
+fn without_gaps(selector: &str) -> String {
+    selector.replace(GAP_OR_COLONS, &literal(" ")).replace(GAP, &literal(" "))
+}
+
+/// Whether the name of a Go test, or its selector, continues that of another one. Go cannot tell a subtest from a sibling
+/// with a `/` in its name.
+fn is_below(name: &str, parent: &str) -> bool {
+    name.strip_prefix(parent).is_some_and(|rest| rest.starts_with('/'))
 }
 
 impl Runner {
@@ -69,6 +80,57 @@ impl Runner {
         ("maven", Self::Maven),
         ("go", Self::Go),
     ];
+
+    /// The runners for which an action calls `tests quarantined --for`.
+    #[must_use]
+    pub fn named_by(action: &Action) -> Vec<Self> {
+        let commands = commands_of(action);
+        let mut runners = Vec::new();
+        for options in commands.split("escapement tests quarantined --").skip(1) {
+            let mut words = options.split(|it: char| !it.is_alphanumeric());
+            let named = words.find(|word| !["", "only", "for"].contains(word));
+            runners
+                .extend(Self::ALL.iter().filter(|(name, _)| Some(*name) == named).map(|(_, runner)| *runner));
+        }
+        runners.dedup();
+        runners
+    }
+
+    /// Checks that the runner can leave out a case without its `neighbours`: the other cases of its step, each with
+    /// whether it has failed. Two failing cases that the runner cannot tell apart can be quarantined together.
+    ///
+    /// # Errors
+    /// The case that would be left out too, and the remedy.
+    pub fn check_exact(self, case: &str, neighbours: &[(&str, bool)]) -> Result<(), String> {
+        let Some(selector) = self.selector(case) else { return Ok(()) };
+        for (name, has_failed) in neighbours {
+            let Some(other) = self.selector(name).filter(|_| *name != case) else { continue };
+            if self.also_selects(&selector, &other) && (!has_failed || self == Self::Go && other != selector)
+            {
+                return Err(format!("`{case}` cannot be quarantined, because {}", self.conflict(case, name)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the selector of one case also selects a case with the `other` one.
+    fn also_selects(self, selector: &str, other: &str) -> bool {
+        match self {
+            Self::Jest => other.split('|').any(|it| selector.split('|').any(|own| own == it)),
+            Self::Mocha | Self::Playwright => without_gaps(other) == without_gaps(selector),
+            Self::Go => other == selector || is_below(other, selector),
+            Self::Pytest | Self::Maven => other == selector,
+        }
+    }
+
+    fn conflict(self, case: &str, other: &str) -> String {
+        let remedy = if self == Self::Go && is_below(other, case) {
+            "quarantine only the failing subtests, or rename a subtest that has a `/`"
+        } else {
+            "rename one of them"
+        };
+        format!("the runner would also leave out `{other}`; {remedy}")
+    }
 
     /// How the runner selects the case with this full name; `None` if it is no case of this runner. Cases that the runner
     /// cannot tell apart have the same.
@@ -89,15 +151,15 @@ impl Runner {
                 Some(if !title.is_empty() && own.ends_with(&format!(" {title}")) {
                     literal(own)
                 } else {
-                    joined(name, "::", "")
+                    Vec::from_iter(name.split("::").map(literal)).join(GAP_OR_COLONS)
                 })
             }
             Self::Playwright => {
                 let (project, file) =
                     owner.strip_prefix('[').and_then(|it| it.split_once("] > ")).unwrap_or(("", owner));
-                let titles = Vec::from_iter(own.split(" › ").map(literal)).join(&format!(r"{TAGS}\x20"));
+                let titles = Vec::from_iter(own.split(" › ").map(literal)).join(&format!("{TAGS}{GAP}"));
                 (!file.is_empty())
-                    .then(|| format!(r"{}\x20?{}{TAGS}\x20{titles}", literal(project), literal(file)))
+                    .then(|| format!(r"{}\x20?{}{TAGS}{GAP}{titles}", literal(project), literal(file)))
             }
             Self::Maven => {
                 let class = owner.rsplit(" > ").next().unwrap_or(owner);
@@ -131,25 +193,15 @@ impl Runner {
         let others: Vec<(&str, String)> =
             known.iter().filter(is_other).filter_map(|name| Some((*name, self.selector(name)?))).collect();
         for case in quarantined {
-            // Go fails a test with its subtest, so both are quarantined. Its other subtests must still run.
-            let is_parent = self == Self::Go
-                && quarantined
-                    .iter()
-                    .any(|it| it.strip_prefix(case).is_some_and(|rest| rest.starts_with('/')));
+            // Go fails a test with its subtest, so both may be quarantined. Its other subtests must still run.
+            let is_parent = self == Self::Go && quarantined.iter().any(|it| is_below(it, case));
             let Some(selector) = self.selector(case).filter(|_| !is_parent && !is_stand_in(case, None))
             else {
                 continue;
             };
-            let shares = |other: &str| {
-                other == selector
-                    || self == Self::Jest
-                        && other.split('|').any(|it| selector.split('|').any(|own| own == it))
-            };
-            if let Some((other, _)) = others.iter().find(|(_, other)| shares(other)) {
-                let _ = writeln!(
-                    found.warnings,
-                    "warning: `{case}` is not left out, because the runner would also leave out `{other}`; rename one of them"
-                );
+            if let Some((other, _)) = others.iter().find(|(_, other)| self.also_selects(&selector, other)) {
+                let conflict = self.conflict(case, other);
+                let _ = writeln!(found.warnings, "warning: `{case}` is not left out, because {conflict}");
             } else {
                 selectors.insert(selector);
             }
@@ -165,13 +217,13 @@ impl Runner {
                 all.extend(is_only.then(|| "--only-quarantined".to_owned()));
                 all
             }
-            (Self::Jest, false) => vec![format!("--testNamePattern=^(?!(?:{any})$)")],
-            (Self::Jest, true) => vec![format!("--testNamePattern=^(?:{any})$")],
-            (Self::Mocha, false) => vec![format!("--grep=^(?!(?:{any})$)")],
-            (Self::Mocha, true) => vec![format!("--grep=^(?:{any})$")],
+            (Self::Jest, false) => vec![format!(r"--testNamePattern=^(?!\s*(?:{any})\s*$)")],
+            (Self::Jest, true) => vec![format!(r"--testNamePattern=^\s*(?:{any})\s*$")],
+            (Self::Mocha, false) => vec![format!(r"--grep=^(?!\s*(?:{any})\s*$)")],
+            (Self::Mocha, true) => vec![format!(r"--grep=^\s*(?:{any})\s*$")],
             (Self::Playwright, _) => {
                 let option = if is_only { "grep" } else { "grep-invert" };
-                vec![format!(r"--{option}=/^\s*(?:{any}){TAGS}$/"), "--pass-with-no-tests".into()]
+                vec![format!(r"--{option}=/^\s*(?:{any}){TAGS}\s*$/"), "--pass-with-no-tests".into()]
             }
             (Self::Maven, _) => {
                 let patterns =
@@ -219,13 +271,25 @@ mod tests {
             (Runner::Jest, "cart pays", "Cart pays"),
             (Runner::Jest, "cart > loads", "stock > loads"),
             (Runner::Mocha, "cart::pays", "cart::pays (2)"),
+            (Runner::Mocha, "cart::pays late", "cart pays::late"),
+            (Runner::Go, "api::TestRoutes/GET_/users", "api::TestRoutes/GET_/users/42"),
+            (Runner::Go, "api::TestRoutes", "api::TestRoutes/GET_/users"),
             (Runner::Maven, "a.CartTest::pays(String)[1]", "a.CartTest::pays(String)[2]"),
             (Runner::Go, "acme.example/shop::TestPay", "acme.example/bank::TestPay"),
         ] {
             let found = arguments(runner, &[case], &[case, other], false);
             assert!(found.lines.is_empty() && found.warnings.contains(other), "{found:?}");
             assert_ne!(arguments(runner, &[case, other], &[case, other], false).lines, "", "{case}");
+            assert!(runner.check_exact(case, &[(case, true), (other, false)]).is_err(), "{case}");
         }
+    }
+
+    #[test]
+    fn failing_twins_can_be_quarantined_but_not_a_go_test_with_a_longer_name_beside_it() {
+        assert_eq!(Runner::Jest.check_exact("cart pays", &[("cart pays (2)", true)]), Ok(()));
+        assert!(Runner::Go.check_exact("a::Test/users", &[("a::Test/users/42", true)]).is_err());
+        let neighbours = [("a::Test", true), ("a::Test/users", false), ("a::Test/users/421", false)];
+        assert_eq!(Runner::Go.check_exact("a::Test/users/42", &neighbours), Ok(()));
     }
 
     #[test]

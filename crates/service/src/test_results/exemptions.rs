@@ -5,9 +5,11 @@ use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::task::action::Action;
 use escapement_domain::test_exemption::{Exemption, ExemptionChange, Exemptions, Target};
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_executor::junit::is_stand_in;
+use escapement_executor::junit::{CaseStatus, is_stand_in};
+use escapement_executor::test_plan::runner_arguments::Runner;
 use escapement_formats::json::{Field, Node, ValidationError, read, request_body};
 use escapement_security::Permission;
 use utoipa::ToSchema;
@@ -64,6 +66,32 @@ fn names_in(exemptions: &Exemptions) -> Vec<(&str, &str)> {
     exemptions.all().iter().filter_map(|it| it.target.case().zip(it.target.case())).collect()
 }
 
+/// Checks that the runner of each step that has run a case can leave out that case alone.
+fn check_exact(name: &str, action: &Action, window: &Window, known: &Exemptions) -> Result<(), String> {
+    let history = &window.history;
+    for case in history.cases.iter().filter(|case| &*case.full_name == name) {
+        let Some(latest) = window.records().rfind(|record| case.outcome(*record).is_some()) else { continue };
+        let own_action = match history.places.get(case.place) {
+            Some((Some(step), _)) => {
+                action.steps().iter().find(|it| it.name == **step).and_then(|it| it.action())
+            }
+            _ => Some(action),
+        };
+
+        // Only the latest run counts, so that renaming a case helps at once. That run lacks the quarantined cases.
+        let mut neighbours = Vec::from_iter(known.quarantined(window.now).map(|(name, _)| (name, true)));
+        for other in history.cases.iter().filter(|other| other.place == case.place) {
+            if other.outcome(latest).is_some_and(|it| it.status != CaseStatus::Skipped) {
+                neighbours.push((&*other.full_name, other.has_ever_failed()));
+            }
+        }
+        for runner in own_action.map(Runner::named_by).unwrap_or_default() {
+            runner.check_exact(name, &neighbours)?;
+        }
+    }
+    Ok(())
+}
+
 impl WantedTestExemption {
     fn target(&self, now: Timestamp) -> Result<TargetName, Vec<ValidationError>> {
         match (self.case.clone(), self.run.clone(), self.until) {
@@ -83,7 +111,12 @@ impl TargetName {
     }
 
     /// Its target in a task's history, with the number of a run.
-    fn in_history(&self, window: &Window, known: &Exemptions) -> Result<(Target, Option<u64>), String> {
+    fn in_history(
+        &self,
+        window: &Window,
+        known: &Exemptions,
+        action: &Action,
+    ) -> Result<(Target, Option<u64>), String> {
         let text = match self {
             Self::Case(text) => text,
             Self::Run(text) => {
@@ -116,6 +149,7 @@ impl TargetName {
         if stand_ins.contains(&name) {
             return Err(format!("`{name}` is a failed hook or collection, which cannot be quarantined"));
         }
+        check_exact(name, action, window, known)?;
         Ok((Target::Case(name.into()), None))
     }
 
@@ -157,7 +191,8 @@ impl<'a> TestResultService<'a> {
     /// Adds or replaces the exemption that a [`WantedTestExemption`] describes.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`] with the candidates if the case is unknown or ambiguous, or another [`ServiceError`].
+    /// [`ServiceError::Invalid`] with the candidates if the case is unknown or ambiguous, or if its runner cannot leave it
+    /// out alone; or another [`ServiceError`].
     #[boxed('a)]
     pub async fn exempt(
         self,
@@ -172,7 +207,10 @@ impl<'a> TestResultService<'a> {
 
         let runs = if wanted.run.is_some() { EXECUTIONS_MAX } else { EXECUTIONS_DEFAULT };
         let query = self.latest(caller, task, runs).await?;
-        let find = move |window: Window| name.in_history(&window, &known).map_err(|why| name.fault(&why));
+        let action =
+            self.task_service().require_task(caller, task).await?.definition.open_definition()?.action;
+        let find =
+            move |window: Window| name.in_history(&window, &known, &action).map_err(|why| name.fault(&why));
         let (target, number) = self.over_window(caller, query, 1, find).await?.map_err(invalid)?;
 
         let mut exemption = Exemption::new(target, wanted.until, &wanted.reason);

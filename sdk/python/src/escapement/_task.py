@@ -48,9 +48,9 @@ def in_thread(method: Callable[Concatenate[Any, Q], T]) -> Callable[Concatenate[
     return call
 
 
-def encode_result(result: object) -> Any:
+def encode_result(result: object, convert: Callable[[object], Any] = to_json) -> Any:
     try:
-        return to_json(result)
+        return convert(result)
     except Exception as error:
         # The job has done its work, so a retry would do it twice.
         raise PermanentError(f"the job's result cannot be encoded: {error}") from error

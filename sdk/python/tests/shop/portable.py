@@ -17,6 +17,11 @@ async def flaky(context, failures):
     return context.task_result.id
 
 
+@task
+def encoded(text, encoding):
+    return {b"texts": (text.encode(encoding), bytearray(b"a"))}
+
+
 @task(queue_name="mail")
 def nightly():
     return datetime.date(2030, 1, 2)

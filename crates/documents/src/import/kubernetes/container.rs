@@ -10,7 +10,7 @@ use crate::import::put;
 use crate::import::source_tree::{Entry, Refusal};
 
 const DOCKER: &str = "/usr/bin/docker";
-/// Docker's lower bounds for `--memory`, `--cpus` and `--cpu-shares`.
+/// Docker's lower bounds for `--memory`, `--cpu-quota` and `--cpu-shares`.
 const MEMORY_BYTES_MIN: u128 = 6 << 20;
 const MILLICORES_MIN: u128 = 10;
 const CPU_SHARES_MIN: u128 = 2;
@@ -194,7 +194,7 @@ fn resources(resources: Entry<'_>, arguments: &mut Arguments) {
     arguments.option("--memory", memory(limits.get("memory")));
     arguments.option("--memory-reservation", memory(requests.get("memory")));
     let millicores = quantity(limits.get("cpu")).map(|millicores| millicores.max(MILLICORES_MIN));
-    arguments.option("--cpus", millicores.map(|amount| format!("{}.{:03}", amount / 1_000, amount % 1_000)));
+    arguments.0.extend(millicores.into_iter().flat_map(escapement_formats::container::cpu_limit_options));
     let shares = quantity(requests.get("cpu")).map(|millicores| millicores.saturating_mul(1_024) / 1_000);
     arguments.option("--cpu-shares", shares.map(|shares| shares.max(CPU_SHARES_MIN)));
 }

@@ -123,7 +123,7 @@ fn the_security_context_and_resources_become_options() {
     assert_eq!(
         command_line(&converted(&cron_job("", pod, container))),
         "run --rm --workdir /data --user 1000:2 --group-add 3 --cap-drop ALL --memory 1610612736 \
-         --memory-reservation 129000000 --cpus 0.250 --cpu-shares 512 tool:1"
+         --memory-reservation 129000000 --cpu-period=100000 --cpu-quota=25000 --cpu-shares 512 tool:1"
     );
 }
 

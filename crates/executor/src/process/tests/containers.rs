@@ -282,19 +282,21 @@ async fn podman_understands_the_options_and_removes_the_container() {
     let Some(host) = podman_host(PODMAN_WITHOUT_START) else { return };
     let shared = host.path().join("shared");
     std::fs::create_dir(&shared).unwrap();
-    let action = ContainerAction {
+    let mut action = ContainerAction {
         entrypoint: vec!["/bin/busybox".into(), "env".into()],
         env: [("TOKEN".into(), " a=\"b\" #c".into())].into(),
         mounts: vec![Mount { source: shared.display().to_string(), target: "/data".into(), read_only: true }],
         limits: ProcessLimits { memory: Some(64 << 20), open_files: Some(99), ..ProcessLimits::default() },
         ..container("true")
     };
+    action.extension.change(|it| it.millicpus = Some(512_500));
     let (end, captured) = finish(host.path(), action).await;
     assert_eq!(end, exit(0), "{:?}", captured.of(OutputStream::Stderr));
     let found: Value =
         serde_json::from_slice(&std::fs::read(host.path().join("inspected")).unwrap()).unwrap();
     let found = &found[0];
     assert_eq!(found["Path"], "/bin/busybox");
+    assert_eq!(found["HostConfig"]["CpuQuota"], 51_250_000);
     assert_eq!(found["Args"], json!(["env", "/bin/sh", "-c", "true"]));
     for variable in ["TOKEN= a=\"b\" #c", "ESCAPEMENT_RESULT_FILE=/run/escapement/result"] {
         assert!(found["Config"]["Env"].as_array().unwrap().contains(&json!(variable)), "{found}");

@@ -31,6 +31,7 @@ from django.utils.module_loading import import_string
 
 from .._app import App
 from .._context import Context
+from .._encoding import to_json
 from .._errors import JobNotFound
 from .._outbox_job import OutboxId
 from .._task import Job, encode_result
@@ -174,7 +175,7 @@ class EscapementBackend(BaseTaskBackend):
 
             context = [TaskContext(task_result=result)] if task.takes_context else []
             try:
-                value = encode_result(task.call(*context, *result.args, **result.kwargs))
+                value = encode_result(task.call(*context, *result.args, **result.kwargs), _return_value)
             except BaseException as error:
                 path = f"{type(error).__module__}.{type(error).__qualname__}"
                 trace = "".join(traceback.format_exception(error))
@@ -222,6 +223,17 @@ class EscapementBackend(BaseTaskBackend):
         )
         object.__setattr__(result, "_return_value", execution.get("result"))
         return result
+
+
+def _return_value(value: object) -> Any:
+    """Converts like Django's `normalize_json`, but also accepts the other types of the SDK, such as dates."""
+    if isinstance(value, bytes):
+        return value.decode()
+    if isinstance(value, Mapping):
+        return to_json({_return_value(key): _return_value(item) for key, item in value.items()})
+    if isinstance(value, Sequence) and not isinstance(value, str):
+        return [_return_value(item) for item in value]
+    return to_json(value)
 
 
 def _priority(priority: int) -> int | None:
