@@ -35,7 +35,10 @@ fn a_copy_of_a_running_agent_is_refused_and_reported() {
     let (cluster, api, agents) = fleet(1);
     let (receiver, job, copy) = (notified(&api), CountingJob::new(), cluster.scratch_dir().join("copy"));
     let id = start_counting(&api, &job);
-    assert!(Command::new("cp").arg("-a").args([&agents[0].data(), &copy]).status().unwrap().success());
+    // The agent renames files meanwhile, at which `cp` fails.
+    until("the directory is copied", || {
+        Command::new("cp").arg("-aT").args([&agents[0].data(), &copy]).status().unwrap().success()
+    });
     let (_, [address, _]) = cluster.addresses().next().expect("a node");
     let (address, copy) = (format!("http://{address}"), copy.display().to_string());
     let refused =
