@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::codec::Since;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::expression::Expression;
 use escapement_domain::extension::CalendarExtension;
@@ -161,6 +162,15 @@ pub fn maybe_add_upstream(definition: &mut Definition, rng: &mut SimRng, tasks: 
     definition.jitter = Span::ZERO;
     definition.start_at = None;
     definition.end_at = None;
+}
+
+/// Gives some tasks that run after others their `own` trigger too. The priority chooses them, so that it does not shift the seeds.
+pub(crate) fn maybe_list_upstream(definition: &mut Definition, own: Trigger) {
+    let is_listable = matches!(own, Trigger::Cron { .. } | Trigger::Interval { .. } | Trigger::Event { .. });
+    if is_listable && matches!(definition.trigger, Trigger::After { .. }) && definition.priority % 3 == 1 {
+        let schedules = vec![definition.trigger.clone(), own];
+        definition.trigger = Trigger::Schedules { schedules, since: Since };
+    }
 }
 
 /// A definition's resource claims and concurrency limits.

@@ -100,6 +100,8 @@ pub enum WorkflowChange {
         is_granted: bool,
         /// Whether the user who starts runs decides, instead of another.
         is_requester: bool,
+        /// The value for its parameter `wave`.
+        wave: Option<u8>,
     },
     /// Retries a run with the correction in this JSON text.
     Correct(ExecutionId, String),

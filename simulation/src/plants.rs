@@ -29,7 +29,7 @@ pub enum Plant {
 
 impl Plant {
     /// Every bug, with its command-line name.
-    pub const ALL: [(&str, Self); 109] = [
+    pub const ALL: [(&str, Self); 110] = [
         ("repeated-occurrence", Self::Program(Bug::RepeatedOccurrence)),
         ("early-acknowledgement", Self::EarlyAcknowledgement),
         ("deposed-leader", Self::Program(Bug::DeposedLeader)),
@@ -130,6 +130,7 @@ impl Plant {
         ("shared-member", Self::Defect(Defect::SharedMember)),
         ("early-silent-timeout", Self::Defect(Defect::EarlySilentTimeout)),
         ("unheld-retry", Self::Defect(Defect::UnheldRetry)),
+        ("ignored-listed-after", Self::Defect(Defect::IgnoredListedAfter)),
         ("unchecked-approval", Self::Defect(Defect::UncheckedApproval)),
         ("overlapping-retry", Self::Defect(Defect::OverlappingRetry)),
         ("overlapping-loads", Self::Defect(Defect::OverlappingLoads)),

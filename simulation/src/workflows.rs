@@ -129,7 +129,7 @@ impl FixedTask {
 /// a clean-up. Short simulations rely on it for the cases that random workflows may miss.
 fn release() -> Definition {
     let matrix = BTreeMap::from([("case".into(), Axis::Values("[1,2,3]".into()))]);
-    let approval = Approval { role: None, not_requester: true, expires: Some(Span::seconds(2)) };
+    let approval = Approval { not_requester: true, expires: Some(Span::seconds(2)), ..Approval::default() };
     let steps = vec![
         step(0, work(100, 0), &[], When::Succeeded),
         Step { matrix, max_parallel: Some(2), ..step(1, work(150, 250), &[0], When::Succeeded) },
@@ -145,6 +145,17 @@ fn release() -> Definition {
     // The pipeline takes the two pools in the other order, so they can deadlock.
     let resources = BTreeMap::from([(POOL.to_owned(), 1)]);
     Definition { overlap: Overlap::Allow, resources, ..Definition::new("release", Trigger::Manual, action) }
+}
+
+/// Makes the approval of a [release](release) ask for a value, on which a further step depends.
+pub(crate) fn ask_for_wave(release: &mut Definition) {
+    let Action::Workflow { steps, .. } = &mut release.action else { return };
+    let StepWork::Approval(approval) = &mut steps[3].work else { return };
+    let wave = Parameter { schema: r#"{"type":"integer"}"#.into(), default: Some("0".into()), from: None };
+    approval.parameters.insert("wave".into(), wave);
+
+    let condition = [("/steps/s3/result/parameters/wave".into(), "1".into())].into();
+    steps.push(Step { condition, ..step(6, work(10, 0), &[3], When::Succeeded) });
 }
 
 fn joins() -> Definition {
@@ -296,7 +307,7 @@ fn draw_step(rng: &mut SimRng, earlier: &[Step], callable: &[TaskId], is_finally
         call(rng.pick(callable))
     } else if rng.per_mille(180) && !is_finally {
         let expires = rng.per_mille(600).then(|| Span(rng.between(300, 3_000)));
-        StepWork::Approval(Approval { role: None, not_requester: rng.per_mille(400), expires })
+        StepWork::Approval(Approval { not_requester: rng.per_mille(400), expires, ..Approval::default() })
     } else {
         work(rng.between(5, BLOCKING_MS_MAX), rng.pick(&[0, 0, 100, 400]))
     };

@@ -193,6 +193,12 @@ fn a_step_of_a_chain_that_is_forgotten_is_found() {
 
 #[test]
 #[ignore = "long"]
+fn an_ignored_after_in_a_list_of_triggers_is_found() {
+    check_found(Plant::Defect(Defect::IgnoredListedAfter), Profile::Calm, 1, &["followed"]);
+}
+
+#[test]
+#[ignore = "long"]
 fn a_deadline_that_is_forgotten_after_a_failure_is_found() {
     check_found(Plant::Program(Bug::ForgottenDeadline), Profile::Calm, 1, &["overdue"]);
 }

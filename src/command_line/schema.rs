@@ -150,7 +150,7 @@ fn add_scripts(definitions: &mut Value) {
             owner["properties"][field] = schema.clone();
             let mut rule = json!({ "if": has(field), "then": has_script });
             // Steps inherit these from their task.
-            if ["directory", "path", "image"].contains(&field.as_str()) && is_task {
+            if ["directory", "path", "image", "interpreter"].contains(&field.as_str()) && is_task {
                 rule["then"] = json!({ "anyOf": [has_script, has("steps")] });
             }
             rules.push(rule);

@@ -1,4 +1,4 @@
-//! The master key is changed on a running cluster, as `docs/operations/security.md` describes it.
+//! The master key is changed on a running cluster, as `docs/operations/encryption.md` describes it.
 
 use std::fs;
 

@@ -195,6 +195,25 @@ fn a_file_that_a_target_uploads_is_refused_if_it_has_an_undeclared_secret() {
 }
 
 #[test]
+fn an_artifact_with_a_literal_credential_is_refused_unless_it_is_declared() {
+    let development = Development::start();
+    let api = development.api();
+    let script = "export PGPASSWORD='Pg-s3cret-Pw9'; env | grep PG > env.txt";
+    let task = |name: &str| json!({ "name": name, "script": script, "artifacts": ["env.txt"], "retry": 1 });
+    let kept = |id: &str| items(&api.get(&format!("/api/executions/{id}/artifacts"))).len();
+
+    let refused = run(&api, &api.create_id(&task("refused")));
+    let failed = await_status(&api, &refused, "failed");
+    assert!(text(&failed, "error").contains("`secrets_in_artifacts: [literal.PGPASSWORD]`"), "{failed}");
+    assert_eq!(kept(&refused), 0);
+
+    let declaring = with(task("declaring"), json!({ "secrets_in_artifacts": ["literal.PGPASSWORD"] }));
+    let declared = run(&api, &api.create_id(&declaring));
+    await_status(&api, &declared, "succeeded");
+    assert_eq!(kept(&declared), 1);
+}
+
+#[test]
 fn a_secret_is_masked_where_a_response_is_truncated() {
     let development = Development::start();
     let api = development.api();

@@ -157,7 +157,10 @@ fn a_caller_passes_an_artifact_or_its_own_file() {
     let api = cluster.any();
     let shell = |script: &str| json!({ "interpreter": "/bin/sh -e", "script": script });
     let file = json!({ "orders": { "type": "file" } });
-    let callee = with(shell(r#"cat "$PARAM_ORDERS""#), json!({ "name": "print", "parameters": file }));
+    let callee = with(
+        shell(r#"echo "$(cat "$PARAM_ORDERS") ${PARAM_ORDERS##*/}""#),
+        json!({ "name": "print", "parameters": file }),
+    );
     let callee = api.create_id(&callee);
     let calling = |needs: &str, orders: Value| json!({ "needs": needs, "call": { "task": callee, "parameters": { "orders": orders } } });
     let steps = json!({
@@ -177,7 +180,7 @@ fn a_caller_passes_an_artifact_or_its_own_file() {
         let id = text(&await_status(&api, &text(call, "id"), "succeeded"), "id");
         eventually("there is output", || output_lines(&api, &id)?.pop())
     });
-    assert_eq!(Vec::from_iter(printed), ["given", "fetched"]);
+    assert_eq!(Vec::from_iter(printed), ["given given.csv", "fetched new.csv"]);
 
     // No start has checked who uploaded a file that is named in a plain value.
     let plain = json!({ "orders": { "type": "object" } });

@@ -55,7 +55,9 @@ fn a_tenant_over_its_storage_quota_cannot_create_tasks_but_existing_ones_run() {
     await_status(&api, &id, "succeeded");
     crate::harness::wait::until("the events are on the disk", || {
         let refused = api.post("/api/scheduled-tasks/", &noop(&unique("more"), &manual()));
-        refused.status == 422 && refused.body.contains("stored_bytes")
+        refused.status == 422
+            && refused.body.contains("stored_bytes")
+            && refused.body.contains("quota_reached")
     });
     await_status(&api, &run(&api, &task), "succeeded");
 }

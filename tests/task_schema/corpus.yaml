@@ -16,6 +16,14 @@ artifacts: [dist]
 secrets_in_artifacts: [kubeconfig]
 junit: report.xml
 kill_grace: 5s
+result: stdout
+
+# valid: an interpreter for all steps, and a directory from a parameter
+name: a
+parameters: {team: {default: ops}}
+interpreter: python3
+directory: "/srv/{{parameters.team}}"
+steps: [{name: b, script: print(1), result: stdout}]
 
 # valid: a script from a file, in a container
 name: a
@@ -75,7 +83,7 @@ env: {A: 1}
 steps:
   one: {description: The first, script: make, env: {B: false}, retry: 0, matrix: {os: [linux, mac]}, max_parallel: 1}
   two: {needs: one, script: {file: job.sh}, hosts: {match: {role: web}, run: each, batch: [1, 50%]}}
-  ask: {needs: [two], approval: {role: operator, expires: 1d}, if: {/parameters/region: north}}
+  ask: {needs: [two], approval: {role: operator, expires: 1d, parameters: {wave: {type: integer, default: 1}}}, if: {/parameters/region: north}}
   other: {needs: ask, when: always, if: {/parameters/region: north}, call: {task: elsewhere, parameters: {a: 1}}}
 finally:
   clean: {action: {type: process, shell: rm -f lock}}
@@ -103,6 +111,7 @@ circuit_breaker: {}
   resources: {of-the-cluster: 2}
   notify: [of-the-cluster]
 - {name: c, trigger: {type: after, tasks: [a, elsewhere], by: order}, action: {type: builtin, operation: noop}}
+- {name: both, script: make, trigger: [{type: cron, expression: "@daily"}, {type: after, tasks: [a]}]}
 - {name: d, trigger: {type: once, at: 2100-01-01T00:00:00Z}, action: {type: process, program: /nowhere, args: [a]}}
 - {name: mixed, script: make, parameters: {a: {default: 1}}, trigger: [{type: cron, expression: "@daily", parameters: {a: 2}}, {type: event, name: push, filter: "has(event.payload.a)"}]}
 - {name: e, trigger: {type: event, name: push, filter: {/ref: main}}, action: {type: container, image: alpine}}

@@ -159,12 +159,13 @@ def ssh_host(terminal: Terminal) -> Iterator[tuple[Path, str]]:
 
 def ssh(terminal: Terminal) -> None:
     with ssh_host(terminal) as (home, url):
-        login = {"host": url, "key": "{{secrets.key}}", "known_hosts": "{{secrets.hosts}}"}
+        login = ssh_login(url)
         content = bytes(range(256)) * 4_000
         (terminal.directory / "upload.bin").write_bytes(content)
         (terminal.directory / "password").write_text(HOSTILE)
         inputs = {"env": {"PASSWORD": "{{parameters.password}}"}, "files": ["{{parameters.settings}}"],
-                  "script": 'cp settings ~; printf %s "$PASSWORD" > ~/password; exit 3'}
+                  "script": 'cp upload.bin ~/settings; cmp upload.bin "$PARAM_SETTINGS"\n'
+                            'printf %s "$PASSWORD" > ~/password; exit 3'}
         parameters = {"settings": {"type": "file"}, "password": {"type": "string", "secret": True}}
         run(terminal, "… failed: exit code 3", "--param settings=upload.bin --secret-param password=password",
             **{"parameters": parameters, "uses": "ssh", "with": login | inputs})
@@ -189,6 +190,50 @@ def ssh(terminal: Terminal) -> None:
             script="true")
         run(terminal, "… not in `workspace.known_hosts` …", script="true",
             workspace=checkout | {"known_hosts": "{{secrets.wrong-hosts}}"})
+
+
+def ssh_login(url: str) -> dict[str, Any]:
+    return {"host": url, "key": "{{secrets.key}}", "known_hosts": "{{secrets.hosts}}"}
+
+
+def ssh_values(terminal: Terminal) -> None:
+    with ssh_host(terminal) as (home, url):
+        (terminal.directory / "password").write_text(HOSTILE)
+        script = ('echo "in $PWD: $PARAM_TEAM $status $BOTH ${ESCAPEMENT_RUN_DATE//[0-9]/0} ${INPUT_KEY-no key}"\n'
+                  'printf %s "$PARAM_PASSWORD" > ../password; cat /proc/[0-9]*/cmdline > ../commands || true')
+        parameters = {"team": {"default": "sales"}, "password": {"type": "string", "secret": True}}
+        inputs = ssh_login(url) | {"script": script, "env": {"BOTH": "inner"}}
+        task: dict[str, Any] = {"parameters": parameters, "env": {"status": "shared", "BOTH": "outer"},
+                                "steps": [{"name": "remote", "uses": "ssh", "with": inputs}]}
+        run(terminal, f"… in {home}/shop: sales shared inner 0000-00-00 no key … succeeded",
+            "--secret-param password=password", directory="~/shop", **task)
+        assert (home / "password").read_text() == HOSTILE
+        assert "zwölf".encode() not in (home / "commands").read_bytes()
+        run(terminal, "… cannot enter the directory /missing … failed …", "--secret-param password=password",
+            directory="/missing", **task)
+
+        run(terminal, "… or an empty part … failed …", "--secret-param password=password --param team=",
+            directory="~/{{parameters.team}}", **task)
+
+        use(terminal, "ssh", "… failed: exit code 255", **ssh_login(url), script="exit 255")
+
+        key = home / "user.pub"
+        key.write_text('restrict,command="echo forced: $SSH_ORIGINAL_COMMAND" ' + key.read_text())
+        use(terminal, "ssh", "… forced: backup 'a b' … succeeded", **ssh_login(url), command="backup 'a b'")
+        use(terminal, "ssh", "… use the input command … failed …", **ssh_login(url), script="true")
+
+
+def ssh_processes(terminal: Terminal) -> None:
+    with ssh_host(terminal) as (home, url):
+        # Each process inherits the lock, so the next script gets it only if all of them have ended.
+        lock = "exec 9> ~/lock; flock --nonblock 9\n"
+        script = lock + ("if [ $ESCAPEMENT_ATTEMPT = 2 ]; then cat ~/cleaned; setsid sleep 300 & exit; fi\n"
+                         "trap 'echo cleaned up > ~/cleaned' EXIT\n"
+                         "timeout 300 sh -c 'trap \"\" TERM; sleep 300' & wait")
+        run(terminal, "… timed out … cleaned up … has left behind … succeeded", "", timeout="10s", kill_grace="6s",
+            retry={"max_attempts": 2, "initial_delay": "100ms"},
+            **{"uses": "ssh", "with": ssh_login(url) | {"script": script}})
+        terminal.check(f"flock --nonblock {home}/lock true")
 
 
 class Mailbox:
@@ -264,12 +309,24 @@ def python(terminal: Terminal) -> None:
         wheel.writestr("prices-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
         wheel.writestr("prices-1.dist-info/RECORD", "")
 
-    wheels = terminal.directory
-    index = {"PIP_NO_INDEX": 1, "PIP_FIND_LINKS": wheels, "UV_OFFLINE": 1, "UV_FIND_LINKS": wheels}
+    # The step must not install with this uv, which stands for one that would ask the public index.
+    (terminal.directory / "uv").write_text('#!/bin/sh\n[ "$1" = venv ] && python3 -m venv --without-pip .venv\n')
+    terminal.check("mkdir -p index/prices tools && mv *.whl index/prices && chmod +x uv && mv uv tools")
+    (terminal.directory / "index/prices/index.html").write_text('<a href="prices-1-py3-none-any.whl">prices</a>')
+    index = (terminal.directory / "index").as_uri()
     steps = [{"name": "install", "uses": "python", "with": {"packages": ["prices"]}},
              {"name": "write", "script": "echo 'CUPS = 2' > local.py"},
              {"name": "use", "script": "#!/usr/bin/env python3\nimport local, prices\nprint(local.CUPS * prices.TEA)"}]
-    run(terminal, "… [use] 84 … succeeded", workspace=True, path=[".venv/bin"], env=index, steps=steps)
+
+    def install(expected: str, path: list[str], **env: str) -> None:
+        run(terminal, expected, workspace=True, path=[".venv/bin", *path], steps=steps,
+            env=env | {"PIP_CONFIG_FILE": "/dev/null"})
+
+    with_uv = [f"{terminal.directory}/tools"]
+    install("… [use] 84 … succeeded", with_uv, PIP_INDEX_URL=index)
+    install("… [use] 84 … succeeded", [], UV_DEFAULT_INDEX=index)
+    install("… differ … failed …", with_uv, PIP_INDEX_URL=index, UV_INDEX_URL=f"{index}/other")
+    install("… pip cannot follow UV_INDEX; … failed …", with_uv, PIP_INDEX_URL=index, UV_INDEX=index)
 
 
 def node(terminal: Terminal) -> None:
@@ -336,7 +393,8 @@ def java(terminal: Terminal) -> None:
     run_in_sandbox(terminal, f"echo 'class A {{ {main} }}' > A.java\njava A.java")
 
 
-CHECKS = [shellcheck, postgresql, sqlite, ssh, mail, python, node, own_step, checkout, sandbox]
+CHECKS = [shellcheck, postgresql, sqlite, ssh, ssh_values, ssh_processes, mail, python, node, own_step, checkout,
+          sandbox]
 
 
 def main() -> None:

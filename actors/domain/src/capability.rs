@@ -261,6 +261,10 @@ capabilities! {
     KeptRequesters = 26,
     /// API keys can be rotated, and are suspended with their user and after a restore or an import.
     KeySuspensions = 26,
+    /// The days of a calendar can have names.
+    DayNames = 26,
+    /// An approval can ask for parameters.
+    ApprovalParameters = 26,
 }
 
 impl Capability {

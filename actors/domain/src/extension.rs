@@ -391,6 +391,9 @@ pub struct ActionExtension {
     /// step](crate::task::texts::standard_credentials).
     #[serde(with = "Since::<26>")]
     pub credentials: BTreeSet<String>,
+    /// Whether its standard output is its result, in place of its result file.
+    #[serde(with = "Since::<26>")]
+    pub has_stdout_result: bool,
 }
 
 /// Implements [`Sparse`] for a struct whose empty value has these fields.
@@ -444,6 +447,7 @@ sparse! {
         millicpus: None,
         secrets_in_artifacts: Vec::new(),
         credentials: BTreeSet::new(),
+        has_stdout_result: false,
     }
     BindingExtension {
         key: None,
@@ -488,6 +492,9 @@ pub struct CalendarExtension {
     #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub edits: Vec<crate::schedule::CalendarEdit>,
+    /// The names of its days and ranges, by their position in `days`.
+    #[serde(with = "Since::<26>")]
+    pub day_names: crate::sparse_box::SparseBox<std::collections::BTreeMap<u32, String>>,
 }
 
 /// Later fields of [`Binding`].

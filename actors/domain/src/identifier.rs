@@ -77,6 +77,13 @@ uuid_identifier! {
 const UUID_VERSION_BITS: u128 = 0xf << 76;
 const STEP_UUID_VERSION: u128 = 8 << 76;
 
+impl CommandId {
+    /// When a node received its request, by the clock of that node.
+    pub(crate) fn received_at(self) -> Timestamp {
+        Timestamp(i64::try_from(self.0 >> 80).unwrap_or(i64::MAX))
+    }
+}
+
 impl Incarnation {
     /// When it began, by the clock of its node.
     #[must_use]

@@ -171,6 +171,10 @@ pub const BREAKERS_MAX: usize = 10_000;
 pub const PAUSED_QUEUES_MAX: usize = 10_000;
 /// Days and ranges of days of one calendar.
 pub const CALENDAR_DAYS_MAX: usize = 5_000;
+/// Bytes of the name of a day or range in a calendar.
+pub const DAY_NAME_BYTES_MAX: usize = 128;
+/// Bytes of all such names in one calendar, which must fit into a command.
+pub const DAY_NAMES_BYTES_MAX: usize = 128 * 1024;
 /// Windows of one calendar, recurring and dated.
 pub const CALENDAR_WINDOWS_MAX: usize = 200;
 /// Future occurrences of one task that are manually skipped or moved.
@@ -257,6 +261,8 @@ pub const PARAMETERS_MAX: usize = 64;
 pub const PARAMETER_VALUES_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of an approver's comment.
 pub const APPROVAL_COMMENT_BYTES_MAX: usize = 1_024;
+/// Bytes of the values of an approval's parameters, as a JSON object. They are part of the step's result.
+pub const APPROVAL_VALUES_BYTES_MAX: usize = RESULT_BYTES_MAX / 2;
 /// Artifacts of one attempt.
 pub const ARTIFACTS_MAX: usize = 500;
 /// Bytes of the encoded list of one attempt's artifacts.

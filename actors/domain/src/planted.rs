@@ -252,6 +252,8 @@ pub enum Defect {
     UnrecordedDate,
     /// An extra run counts like a regular one.
     CountedExtraRun,
+    /// An `after` in a list of triggers starts nothing.
+    IgnoredListedAfter,
     /// A request is accepted although another one has claimed its occurrence meanwhile.
     IgnoredClaim,
     /// A rerun runs with the defaults.
@@ -262,6 +264,10 @@ pub enum Defect {
     OverlookedKey,
     /// The replaced secret of an API key stays valid after its overlap.
     EndlessOverlap,
+    /// The replaced secret of an API key stays valid after its holder is disabled.
+    SurvivingSecret,
+    /// In an approval, an API key counts only as the holders of its current secret.
+    ForgottenHolder,
     /// The user who retries a chain replaces those who have asked for it before.
     ForgottenRequesters,
 }

@@ -345,6 +345,15 @@ pub enum SecurityEvent {
         /// The format version that added this variant.
         since: Since<26>,
     },
+    /// Earlier secrets of rotated API keys ended, because a user who had got them was disabled.
+    ApiKeyOverlapsEnded {
+        /// The names of the keys.
+        names: Vec<Arc<str>>,
+        /// The user's `sub`.
+        subject: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
 }
 
 /// Who may use a secret. The default is no scope: everybody except API keys that are limited to labels.
@@ -482,6 +491,7 @@ impl SecurityEvent {
             Self::ApiKeyUsed { .. } => "ApiKeyUsed",
             Self::ApiKeyRotated { .. } => "ApiKeyRotated",
             Self::ApiKeysSuspended { .. } => "ApiKeysSuspended",
+            Self::ApiKeyOverlapsEnded { .. } => "ApiKeyOverlapsEnded",
             Self::ApiKeysResumed { .. } => "ApiKeysResumed",
             Self::ApiKeysConfirmed { .. } => "ApiKeysConfirmed",
             Self::TokenRevoked { .. } => "TokenRevoked",

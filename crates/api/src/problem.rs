@@ -19,6 +19,7 @@ use escapement_security::grants::TASK_PERMISSIONS;
 use escapement_security::{Permission, TokenError};
 use escapement_service::ServiceError;
 use escapement_service::cluster::service::ClusterError;
+use escapement_service::error::is_storage_quota;
 use escapement_service::read_models::HistoryError;
 use escapement_service::workflows::approvals::ApprovalError;
 use serde::Serialize;
@@ -130,13 +131,18 @@ impl Problem {
         Self { errors: field_errors.into_iter().map(FieldError::from).collect(), ..problem }
     }
 
-    /// Well-formed JSON that fails validation.
+    /// Well-formed JSON that fails validation, or that the storage quota refuses.
     pub fn invalid(field_errors: Vec<ValidationError>) -> Self {
         let detail = match field_errors.as_slice() {
             [only] => only.detail.clone(),
             many => format!("{} fields are invalid", many.len()),
         };
-        let problem = Self::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid", "Invalid content", detail);
+        let (code, title) = if is_storage_quota(&detail) {
+            ("quota_reached", "Quota reached")
+        } else {
+            ("invalid", "Invalid content")
+        };
+        let problem = Self::new(StatusCode::UNPROCESSABLE_ENTITY, code, title, detail);
         Self { errors: field_errors.into_iter().map(FieldError::from).collect(), ..problem }
     }
 

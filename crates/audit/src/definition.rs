@@ -48,7 +48,7 @@ pub(crate) fn calendar_json(calendar: &Calendar) -> Value {
         "description": calendar.description,
         "mode": mode,
         "timezone": calendar.timezone,
-        "days": calendar.days.iter().map(ToString::to_string).collect::<Vec<String>>(),
+        "days": calendar.named_days().iter().map(ToString::to_string).collect::<Vec<String>>(),
         "windows": Vec::from_iter(calendar.window_texts()),
     });
     // Exports of earlier events stay as they were.

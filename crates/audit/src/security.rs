@@ -47,7 +47,8 @@ pub(crate) fn security_data(event: &SecurityEvent) -> Value {
             let cause = if subject.is_some() { "user_disabled" } else { "restore" };
             json!({ "api_keys": names, "cause": cause, "subject": subject, "kept": kept })
         }
-        SecurityEvent::ApiKeysResumed { names, subject, .. } => {
+        SecurityEvent::ApiKeysResumed { names, subject, .. }
+        | SecurityEvent::ApiKeyOverlapsEnded { names, subject, .. } => {
             json!({ "api_keys": names, "subject": subject })
         }
         SecurityEvent::ApiKeysConfirmed { names, .. } => json!({ "api_keys": names }),

@@ -25,7 +25,8 @@ pub(crate) fn workflow_data(event: &WorkflowEvent) -> Value {
             "execution_id": execution.to_string(),
             "step": &**name,
         }),
-        WorkflowEvent::ApprovalDecided { run, execution, name, comment, subject, .. } => json!({
+        WorkflowEvent::ApprovalDecided { run, execution, name, comment, subject, parameters, .. } => {
+            let mut data = json!({
             "task_id": task,
             "run_id": run.to_string(),
             "execution_id": execution.to_string(),
@@ -37,7 +38,12 @@ pub(crate) fn workflow_data(event: &WorkflowEvent) -> Value {
                 "parameters": subject.parameters.to_string(),
                 "artifacts": subject.artifacts.to_string(),
             },
-        }),
+            });
+            if let Some(values) = parameters {
+                data["parameters"] = sealed_text(values);
+            }
+            data
+        }
         WorkflowEvent::WorkflowResumed { run, version, definition, kept, from, requesters, .. } => {
             let opened = definition.open_definition().ok();
             let steps = opened.as_ref().map(Definition::steps).unwrap_or_default();

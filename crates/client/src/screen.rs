@@ -122,6 +122,17 @@ pub fn or_dash(value: &Option<impl Display>) -> String {
     value.as_ref().map_or_else(|| NO_VALUE.into(), ToString::to_string)
 }
 
+/// Formats a number of bytes in its largest unit, rounded down to a tenth.
+pub fn byte_size(bytes: u64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    let (unit, shift) = units.into_iter().find(|(_, shift)| bytes >> shift > 0).unwrap_or(("B", 0));
+    let tenths = (u128::from(bytes) * 10) >> shift;
+    match tenths % 10 {
+        0 => format!("{} {unit}", tenths / 10),
+        fraction => format!("{}.{fraction} {unit}", tenths / 10),
+    }
+}
+
 /// Formats a value, or returns an empty string if there is none.
 pub fn or_empty(value: &Option<impl Display>) -> String {
     value.as_ref().map_or_else(String::new, ToString::to_string)

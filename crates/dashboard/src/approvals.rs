@@ -4,22 +4,23 @@ use actix_web::http::StatusCode;
 use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
+use escapement_domain::json::Json;
 use escapement_domain::response::Rejection;
 use escapement_domain::task::parameter_kinds::concealed;
 use escapement_domain::test_history::RESULTS_PATH;
 use escapement_domain::workflow::WorkflowRejection;
-use escapement_formats::json;
+use escapement_formats::json::{self, ValidationError};
 use escapement_responses::holds::TaskWithHold;
 use escapement_service::workflows::approval_input::decision;
 use escapement_service::workflows::approvals::{ApprovalReview, ReviewedArtifact};
 use escapement_service::{Caller, Consistency, ServiceError};
-use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::execution_list::value_excerpts;
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor, see_other};
 use super::paging::{ROWS_MAX, excerpt, first_row, shrunk};
+use super::run_form::{Entries, ParameterInput, entered_values, entry};
 use super::runs::narrowed_hosts;
 
 #[derive(Template)]
@@ -84,20 +85,16 @@ struct ApprovalPage {
     tests: String,
     /// The path of the next artifacts.
     next: Option<String>,
+    /// The controls for the values that it asks for.
+    inputs: Vec<ParameterInput>,
     comment: String,
     comment_error: String,
+    /// The errors that belong to no input.
+    errors: Vec<String>,
     digest: String,
     /// Why the user may not approve; empty if they may.
     refusal: String,
     may_reject: bool,
-}
-
-/// The form of a decision. It carries the digest of what its page showed.
-#[derive(Deserialize)]
-pub(crate) struct DecisionForm {
-    digest: String,
-    #[serde(default)]
-    comment: String,
 }
 
 impl ApprovalRow {
@@ -156,10 +153,10 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
-    review_page(visitor, String::new(), String::new()).await
+    review_page(visitor, &Entries::new(), Vec::new()).await
 }
 
-async fn review_page(visitor: Visitor, comment: String, comment_error: String) -> Page {
+async fn review_page(visitor: Visitor, entered: &Entries, mut errors: Vec<ValidationError>) -> Page {
     let start = first_row(&mut visitor.call.parameters()?);
     let id = visitor.call.execution()?;
     let review = visitor.call.service.workflow_service().review_approval(&visitor.caller, id).await;
@@ -194,7 +191,13 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
     let parameters: std::collections::BTreeMap<String, &RawValue> =
         serde_json::from_str(&values).unwrap_or_default();
     let refusal = approval.may_decide(&visitor.caller, true).err();
-    let status = if comment_error.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
+
+    let status = if errors.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
+    let asked = approval.rules.parameters.iter();
+    let inputs =
+        asked.map(|(name, parameter)| ParameterInput::new(name, parameter, entered, &mut errors)).collect();
+    let comment_error =
+        errors.iter().position(|error| error.pointer == "/comment").map(|at| errors.remove(at).detail);
     Ok(visitor.render_with_status(
         status,
         &ApprovalPage {
@@ -214,8 +217,10 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
             tests,
             next: (artifact_count > start + ROWS_MAX)
                 .then(|| format!("/approvals/{id}?start={}", start + ROWS_MAX)),
-            comment,
-            comment_error,
+            inputs,
+            comment: entry(entered, "comment").to_owned(),
+            comment_error: comment_error.unwrap_or_default(),
+            errors: errors.into_iter().map(|error| error.detail).collect(),
             digest: subject.digest().to_string(),
             refusal: refusal.map(|error| error.to_string()).unwrap_or_default(),
             may_reject: approval.may_decide(&visitor.caller, false).is_ok(),
@@ -223,30 +228,44 @@ async fn review_page(visitor: Visitor, comment: String, comment_error: String) -
     ))
 }
 
-pub(crate) async fn approve(visitor: Visitor, form: Form<DecisionForm>) -> Page {
+pub(crate) async fn approve(visitor: Visitor, form: Form<Entries>) -> Page {
     decide(visitor, form.into_inner(), true).await
 }
 
-pub(crate) async fn reject(visitor: Visitor, form: Form<DecisionForm>) -> Page {
+pub(crate) async fn reject(visitor: Visitor, form: Form<Entries>) -> Page {
     decide(visitor, form.into_inner(), false).await
 }
 
-async fn decide(visitor: Visitor, form: DecisionForm, is_granted: bool) -> Page {
+/// The form carries the digest of what its page showed.
+async fn decide(visitor: Visitor, entered: Entries, is_granted: bool) -> Page {
     let id = visitor.call.execution()?;
-    let comment = Some(form.comment.trim()).filter(|comment| !comment.is_empty());
-    let body = serde_json::json!({ "digest": form.digest, "comment": comment }).to_string();
-    let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
-    let input = match decision(Some(node)) {
-        Ok(input) => input,
-        Err(errors) => {
-            return match errors.iter().find(|error| error.pointer == "/comment") {
-                Some(error) => review_page(visitor, form.comment, error.detail.clone()).await,
-                None => Err(Problem::invalid(errors).into()),
-            };
-        }
+    let workflows = visitor.call.service.workflow_service();
+    let comment = Some(entry(&entered, "comment")).filter(|comment| !comment.is_empty());
+    let mut body =
+        std::collections::BTreeMap::from([("digest".into(), Json::Text(entry(&entered, "digest").into()))]);
+    body.extend(comment.map(|comment| ("comment".into(), Json::Text(comment.into()))));
+    if is_granted {
+        let declared = workflows.approval_parameters(&visitor.caller, id).await?;
+        // Finding a value's type can match its patterns.
+        let form = entered.clone();
+        let values =
+            visitor.call.service.compute(&visitor.caller, move || entered_values(&declared, &form)).await;
+        body.insert("parameters".into(), Json::Object(values));
+    }
+
+    let body = Json::Object(body).to_string();
+    let errors = match decision(Some(json::parse(body.as_bytes()).map_err(Problem::from)?)) {
+        Ok(input) => match workflows.decide_approval(&visitor.caller, id, is_granted, input).await {
+            Ok(_) => return back_to_run(&visitor).await,
+            Err(ServiceError::Invalid { faults }) => faults,
+            Err(error) => return Err(error.into()),
+        },
+        Err(errors) => errors,
     };
-    visitor.call.service.workflow_service().decide_approval(&visitor.caller, id, is_granted, input).await?;
-    back_to_run(&visitor).await
+    if errors.iter().any(|error| error.pointer == "/digest") {
+        return Err(Problem::invalid(errors).into());
+    }
+    review_page(visitor, &entered, errors).await
 }
 
 async fn back_to_run(visitor: &Visitor) -> Page {

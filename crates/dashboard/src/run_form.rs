@@ -1,5 +1,7 @@
 //! Starts a task manually, with a form for its hosts and parameters.
 
+use std::collections::BTreeMap;
+
 use actix_web::http::StatusCode;
 use actix_web::web::{Form, Payload};
 use actix_web::{FromRequest as _, HttpMessage as _, HttpRequest};
@@ -29,7 +31,7 @@ const PREVIEW_BUTTON: &str = "parameter..preview";
 const HOSTS_SHOWN_MAX: usize = 100;
 const LOST_VALUE: &str = "enter it again: secret values and files are never sent back to the browser";
 
-type Entries = Vec<(String, String)>;
+pub(crate) type Entries = Vec<(String, String)>;
 
 #[derive(Template)]
 #[template(path = "run_form.html")]
@@ -59,17 +61,18 @@ struct HostsInput {
     error: String,
 }
 
-struct ParameterInput {
-    id: String,
-    name: String,
-    value: String,
+/// A control in `parameter_inputs.html`.
+pub(crate) struct ParameterInput {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) value: String,
     /// The allowed values, if there is a list of them.
-    choices: Vec<String>,
-    is_multiline: bool,
+    pub(crate) choices: Vec<String>,
+    pub(crate) is_multiline: bool,
     /// The `type` of an input whose value is never sent back: `password` or `file`.
-    private_type: Option<&'static str>,
-    hint: String,
-    error: String,
+    pub(crate) private_type: Option<&'static str>,
+    pub(crate) hint: String,
+    pub(crate) error: String,
 }
 
 /// A value as the user would type it.
@@ -107,11 +110,17 @@ fn initial_text(parameter: &Parameter) -> Option<String> {
 }
 
 impl ParameterInput {
-    fn has_choice(&self) -> bool {
+    pub(crate) fn has_choice(&self) -> bool {
         self.choices.contains(&self.value)
     }
 
-    fn new(name: &str, parameter: &Parameter, entered: &Entries, errors: &mut Vec<ValidationError>) -> Self {
+    /// Takes its own error out of `errors`.
+    pub(crate) fn new(
+        name: &str,
+        parameter: &Parameter,
+        entered: &Entries,
+        errors: &mut Vec<ValidationError>,
+    ) -> Self {
         let schema = schema_of(parameter);
         let id = format!("{INPUT_PREFIX}{name}");
         let private_type = match ParameterKind::of(parameter) {
@@ -161,7 +170,7 @@ impl ParameterInput {
     }
 }
 
-fn entry<'a>(entered: &'a Entries, name: &str) -> &'a str {
+pub(crate) fn entry<'a>(entered: &'a Entries, name: &str) -> &'a str {
     entered.iter().find(|(input, _)| input == name).map_or("", |(_, text)| text.trim())
 }
 
@@ -336,10 +345,13 @@ pub(crate) async fn start(visitor: Visitor, request: HttpRequest, payload: Paylo
 }
 
 /// An unchanged input gives no value. Nor does an empty one, unless the user has cleared a default text.
-fn request_body(task: &TaskView, entered: &Entries, uploads: Vec<(String, Json)>) -> String {
+pub(crate) fn entered_values(
+    declared: &BTreeMap<String, Parameter>,
+    entered: &Entries,
+) -> BTreeMap<String, Json> {
     let values = entered.iter().filter_map(|(input, text)| {
         let name = input.strip_prefix(INPUT_PREFIX).filter(|_| input != HOSTS_INPUT)?;
-        let parameter = task.definition.parameters.get(name);
+        let parameter = declared.get(name);
         let schema = parameter.map(schema_of).unwrap_or_default();
         let initial = parameter.and_then(initial_text);
         let text = unix_lines(text);
@@ -347,6 +359,12 @@ fn request_body(task: &TaskView, entered: &Entries, uploads: Vec<(String, Json)>
         let is_given = initial.as_ref() != Some(&text) && (!text.is_empty() || is_cleared);
         is_given.then(|| (name.to_owned(), Json::Plain(typed_value(&schema, &text))))
     });
+    values.collect()
+}
+
+fn request_body(task: &TaskView, entered: &Entries, uploads: Vec<(String, Json)>) -> String {
+    let mut values = entered_values(&task.definition.parameters, entered);
+    values.extend(uploads);
     let on = entered_hosts(entered).map(|terms| format!(r#","on":{terms}"#)).unwrap_or_default();
-    format!(r#"{{"parameters":{}{on}}}"#, Json::Object(values.chain(uploads).collect()))
+    format!(r#"{{"parameters":{}{on}}}"#, Json::Object(values))
 }

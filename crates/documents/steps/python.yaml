@@ -1,7 +1,8 @@
 description: |
   Creates a virtual environment for Python in the workspace.
-  Give the task `path: [.venv/bin]`, so that later steps use it. The step uses `uv` if the host has it, and otherwise `venv` and `pip`.
-  Both read their usual variables from `env`, such as `UV_INDEX_URL` and `PIP_INDEX_URL`.
+  Give the task `path: [.venv/bin]`, so that later steps use it. Name an index in `env`, with `PIP_INDEX_URL` or `UV_DEFAULT_INDEX`. Either applies on every host.
+  The step installs with `uv` if the host has it, unless the index is in pip's variables or only in `pip.conf`, which uv does not read. Otherwise it uses `pip`.
+  It fails if pip cannot follow a setting of uv, such as `UV_INDEX`, or if the variables of the two disagree.
 inputs:
   packages: {type: array, default: [], literal: true, description: "What to install, such as `requests==2.32.3` or `.`"}
   requirements: {type: string, default: "", literal: true, description: The path of a requirements file}
@@ -19,17 +20,57 @@ script: |
     wanted+=("${!variable}")
   done
 
+  # uv reads none of pip's settings, and a package that it misses in a private index would come from the public one.
+  pip_variables=${PIP_INDEX_URL-}${PIP_EXTRA_INDEX_URL-}${PIP_FIND_LINKS-}${PIP_NO_INDEX-}
+  uv_variables=${UV_DEFAULT_INDEX-}${UV_INDEX_URL-}${UV_INDEX-}${UV_EXTRA_INDEX_URL-}
+  uv_file=$(grep -Els '^(\[\[(tool\.uv\.)?index\]\]|(extra-)?index(-url)? *=)' "${UV_CONFIG_FILE-uv.toml}" pyproject.toml) || true
+  IFS=: read -ra shared <<<"${XDG_CONFIG_DIRS-/etc/xdg}"
+  pip_files=(/etc/pip.conf "${shared[@]/%//pip/pip.conf}" ~/.pip/pip.conf "${XDG_CONFIG_HOME-$HOME/.config}/pip/pip.conf"
+    "$INPUT_DIRECTORY/pip.conf" "${PIP_CONFIG_FILE-/dev/null}")
+  installer=uv
+  if ! command -v uv >/dev/null || [ -n "$pip_variables" ]; then
+    installer=pip
+  elif [ -z "$uv_variables$uv_file" ] && [ "${PIP_CONFIG_FILE-}" != /dev/null ] &&
+    grep -Eiqs '^[^#;]*(index.url|find.links|no.index)' "${pip_files[@]}"; then
+    installer=pip
+  fi
+
+  # Gives pip's variable $1 the value of uv's variable $2.
+  translate() {
+    [ -n "${!2-}" ] || return 0
+    [ "${!1:-${!2}}" = "${!2}" ] || fail "$1 and $2 differ; set only one of them"
+    export "$1=${!2}"
+  }
+  if [ "$installer" = pip ] && [ ${#wanted[@]} -gt 1 ]; then
+    # uv prefers a further index, whereas pip takes the highest version of any, which may be a stranger's.
+    remedy='install uv and set no PIP_ variable for an index, or name the index in PIP_INDEX_URL alone'
+    [ -z "${UV_INDEX-}" ] || fail "pip cannot follow UV_INDEX; $remedy"
+    [ "${UV_EXTRA_INDEX_URL:-${PIP_EXTRA_INDEX_URL-}}" = "${PIP_EXTRA_INDEX_URL-}" ] || fail "pip cannot follow UV_EXTRA_INDEX_URL; $remedy"
+    [ -z "$uv_file" ] || [ -n "$pip_variables" ] || fail "pip cannot follow the index in ${uv_file%%$'\n'*}; $remedy"
+    translate PIP_INDEX_URL UV_DEFAULT_INDEX
+    translate PIP_INDEX_URL UV_INDEX_URL
+    [ -z "${UV_FIND_LINKS-}" ] || UV_FIND_LINKS=${UV_FIND_LINKS//,/ }
+    translate PIP_FIND_LINKS UV_FIND_LINKS
+    case ${UV_OFFLINE-} in 1 | true) export PIP_NO_INDEX=1 ;; esac
+  fi
+
+  needs_package='on Debian and Ubuntu it needs the package python3-venv'
   if command -v uv >/dev/null; then
     # A host's home directory may be the step's own, which is removed.
     export UV_PYTHON_DOWNLOADS=${UV_PYTHON_DOWNLOADS-never}
     uv venv --allow-existing --no-project --python "$INPUT_PYTHON" -- "$INPUT_DIRECTORY"
-    install=(uv pip install --python "$INPUT_DIRECTORY/bin/python")
   else
     command -v "$INPUT_PYTHON" >/dev/null || fail "neither uv nor $INPUT_PYTHON is on the PATH of this host"
-    "$INPUT_PYTHON" -m venv -- "$INPUT_DIRECTORY" ||
-      fail "$INPUT_PYTHON cannot create an environment; on Debian and Ubuntu it needs the package python3-venv"
-    install=("$INPUT_DIRECTORY/bin/python" -m pip install --disable-pip-version-check --progress-bar off)
+    "$INPUT_PYTHON" -m venv -- "$INPUT_DIRECTORY" || fail "$INPUT_PYTHON cannot create an environment; $needs_package"
   fi
-  if [ ${#wanted[@]} -gt 1 ]; then
-    "${install[@]}" "${wanted[@]}"
+
+  python=$INPUT_DIRECTORY/bin/python
+  if [ ${#wanted[@]} = 1 ]; then
+    exit 0
+  elif [ "$installer" = uv ]; then
+    uv pip install --python "$python" "${wanted[@]}"
+  else
+    [ -e "$INPUT_DIRECTORY/bin/pip" ] || "$python" -m ensurepip --default-pip >/dev/null ||
+      fail "only pip reads the settings for the index, but $INPUT_PYTHON has no pip; $needs_package, or use UV_DEFAULT_INDEX instead"
+    "$python" -m pip install --disable-pip-version-check --progress-bar off "${wanted[@]}"
   fi

@@ -19,7 +19,7 @@ use crate::failure;
 use crate::junit::{Engine, Expectations, RESULTS_PATH, ReportReader, RetryItems};
 use crate::mask::{Ending, FileSearch, Mask, SecretSearch};
 use crate::output::Transcript;
-use crate::secrets::secret_parameters;
+use crate::secrets::{named_literals, secret_parameters};
 use crate::test_plan::part::Part;
 
 /// Maximum lines about skipped files in an attempt's output.
@@ -57,8 +57,12 @@ impl std::fmt::Debug for AttemptFiles {
 }
 
 fn contains_secret(name: &str) -> String {
+    let credential = match name.strip_prefix("literal.") {
+        Some(name) => format!("the credential that is written in the task as `{name}`"),
+        None => format!("the secret `{name}`"),
+    };
     format!(
-        "it contains the secret `{name}`; keep that out of the file, or add `secrets_in_artifacts: [{name}]` if everybody \
+        "it contains {credential}; keep that out of the file, or add `secrets_in_artifacts: [{name}]` if everybody \
          who may read the task may see it"
     )
 }
@@ -93,9 +97,11 @@ impl AttemptFiles {
         }
     }
 
-    /// Refuses uploaded files that contain one of these secrets, by name, or a secret parameter of the order.
+    /// Refuses uploaded files that contain one of these secrets, by name, or a secret parameter or a literal credential of
+    /// the order.
     pub fn refuse_secrets(&mut self, order: &AttemptOrder, mut secrets: Vec<(String, String)>) {
         secrets.extend(secret_parameters(order));
+        secrets.extend(named_literals(&mut order.action.clone()));
         self.search = SecretSearch::new(&order.tenant, &order.action, &secrets);
     }
 

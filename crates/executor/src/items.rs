@@ -76,6 +76,23 @@ pub(crate) fn result_of_program(text: &str, bytes_max: usize, is_script: bool) -
     result_of_file(&crate::script::result_json(text)?, bytes_max)
 }
 
+/// Converts a program's standard output to its result. As in a shell's `$(…)`, the line breaks at its end are dropped.
+///
+/// # Errors
+/// A message, without any of the output, if that is too long or is not text.
+pub(crate) fn result_of_stdout(bytes: &[u8], bytes_max: usize) -> Result<String, String> {
+    if bytes.len() > STEP_RESULTS_BYTES_MAX {
+        return Err(format!(
+            "the limit is {bytes_max} bytes, but it has more than {STEP_RESULTS_BYTES_MAX}{LARGER_RESULTS}"
+        ));
+    }
+    let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8; encode it, such as with `base64`")?;
+
+    let is_document = text.trim_start().starts_with(['{', '[']) && json::parse(bytes).is_ok();
+    let value = if is_document { text.trim() } else { text.trim_end_matches(['\n', '\r']) };
+    result_of_file(&crate::script::typed(value), bytes_max)
+}
+
 /// The error message for a list that is too large.
 pub(crate) fn too_many(bytes: usize) -> String {
     format!("the limit is {FAILED_ITEMS_BYTES_MAX} bytes, but the list has at least {bytes}")

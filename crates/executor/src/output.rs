@@ -134,7 +134,18 @@ impl Transcript {
     }
 
     /// Reads a pipe to its end, line by line.
-    pub(crate) async fn copy(&self, stream: OutputStream, mut pipe: impl AsyncRead + Unpin) {
+    pub(crate) async fn copy(&self, stream: OutputStream, pipe: impl AsyncRead + Unpin) {
+        self.copy_and_keep(stream, pipe, 0).await;
+    }
+
+    /// As [`Transcript::copy`], and returns the first `bytes_max` bytes. They are not masked.
+    pub(crate) async fn copy_and_keep(
+        &self,
+        stream: OutputStream,
+        mut pipe: impl AsyncRead + Unpin,
+        bytes_max: usize,
+    ) -> Vec<u8> {
+        let mut kept = Vec::new();
         let mut masking = self.0.mask.stream();
         let mut masked = Vec::new();
         let mut pending = Vec::new();
@@ -143,7 +154,10 @@ impl Transcript {
             match pipe.read(&mut buffer).await {
                 Ok(0) if self.0.is_interrupted.load(Ordering::Relaxed) => break Ending::Truncated,
                 Ok(0) => break Ending::Complete,
-                Ok(read) => masking.push(&buffer[..read], &mut masked),
+                Ok(read) => {
+                    kept.extend_from_slice(&buffer[..read.min(bytes_max - kept.len())]);
+                    masking.push(&buffer[..read], &mut masked);
+                }
                 Err(error) => {
                     self.system(format!("cannot read the output: {error}"));
                     break Ending::Truncated;
@@ -161,6 +175,7 @@ impl Transcript {
         if !pending.is_empty() {
             self.0.line(stream, pending.strip_suffix(b"\r").unwrap_or(&pending));
         }
+        kept
     }
 }
 

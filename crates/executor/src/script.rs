@@ -72,9 +72,24 @@ pub(crate) fn write(script: &Script, directory: &Path, seen_as: &Path) -> io::Re
 
 /// Whether an interpreter looks for modules in the directory of its script.
 pub(crate) fn imports_beside_itself(interpreter: &str) -> bool {
+    ["python", "pypy", "node", "nodejs"].contains(&unversioned_name(interpreter))
+}
+
+fn unversioned_name(interpreter: &str) -> &str {
     let name = interpreter.rsplit('/').next().unwrap_or_default();
-    ["python", "pypy", "node", "nodejs"]
-        .contains(&name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'))
+    name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.')
+}
+
+/// Lets Python import from a working directory outside the workspace. [`link_modules`] cannot, because this process must
+/// not list such a directory for the job's user.
+pub(crate) fn add_python_path(interpreter: &str, directory: &Path, variables: &mut BTreeMap<String, String>) {
+    if !["python", "pypy"].contains(&unversioned_name(interpreter)) {
+        return;
+    }
+    // A colon would split the entry.
+    let first = directory.to_str().filter(|path| !path.contains(':')).unwrap_or(".");
+    let path = variables.entry("PYTHONPATH".into()).or_default();
+    *path = if path.is_empty() { first.to_owned() } else { format!("{first}:{path}") };
 }
 
 /// Copies an attempt's script into a directory that links to everything in its working directory, so that it imports as
@@ -232,7 +247,7 @@ pub(crate) fn result_json(text: &str) -> Result<String, String> {
 }
 
 /// A value as JSON text. It is a string unless it would be written back as the same text, apart from spaces between its parts.
-fn typed(value: &str) -> String {
+pub(crate) fn typed(value: &str) -> String {
     let node = json::parse(value.as_bytes()).ok().filter(|node| match node.shape() {
         Shape::Text => false,
         Shape::Number => value.parse::<serde_json::Number>().is_ok_and(|number| number.to_string() == value),

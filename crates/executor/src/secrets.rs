@@ -17,6 +17,7 @@ use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink,
     OutputStream,
 };
+use escapement_domain::execution::artifact;
 use escapement_domain::json::Json;
 use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::action::{Action, Operation};
@@ -33,6 +34,9 @@ use super::mask::{Mask, SecretSearch};
 use place::Place;
 use substitution::{Refusal, Substitution};
 pub use values::{ValueReference, chooses_credential_host, value_references};
+
+/// The longest name of a file on Linux.
+const FILE_NAME_BYTES_MAX: usize = 255;
 
 /// Decrypts a tenant's secret by name.
 pub type SecretSource = Arc<dyn Fn(&str, &str) -> Result<String, String> + Send + Sync>;
@@ -92,12 +96,19 @@ pub(crate) fn secret_parameters(order: &AttemptOrder) -> Vec<(String, String)> {
 
 /// The values that are masked in an action's definition, to be masked in its output. The action is not changed.
 pub fn literal_credentials(action: &mut Action) -> Vec<String> {
+    named_literals(action).into_iter().map(|(_, value)| value).collect()
+}
+
+/// As [`literal_credentials`], each after the name that it has in `secrets_in_artifacts`.
+pub(crate) fn named_literals(action: &mut Action) -> Vec<(String, String)> {
     let mut values = masked_values(action);
 
     // A program decodes the password in a URL before it prints it.
-    let encoded = values.iter().filter(|value| value.contains('%'));
-    let decoded =
-        Vec::from_iter(encoded.map(|value| percent_decode_str(value).decode_utf8_lossy().into_owned()));
+    let encoded = values.iter().filter(|(_, value)| value.contains('%'));
+    let decoded = Vec::from_iter(
+        encoded
+            .map(|(name, value)| (name.clone(), percent_decode_str(value).decode_utf8_lossy().into_owned())),
+    );
     values.extend(decoded);
     values
 }
@@ -108,10 +119,21 @@ fn with_file_paths(values: &AttemptValues, directory: &dyn Fn() -> Option<PathBu
     let directory = directory()?;
     let mut document = Json::parse(&values.document)?;
     for name in ParameterKind::File.names(&values.parameters) {
-        let path = Json::Text(directory.join(name).to_string_lossy().into_owned());
+        let value = document.field("parameters").and_then(|all| all.field(name));
+        let path = directory.join(name).join(value.and_then(file_name).unwrap_or(name));
+        let path = Json::Text(path.to_string_lossy().into_owned());
         document.put(&format!("/parameters/{name}"), path).ok()?;
     }
     Some(AttemptValues { document: document.to_string(), parameters: values.parameters.clone() })
+}
+
+/// The name that the file of a parameter had when it was uploaded or kept, if a file can have it.
+fn file_name(value: &Json) -> Option<&str> {
+    let Json::Text(path) = value.field("artifact").or_else(|| value.field("name"))? else { return None };
+    // A client may send its whole path.
+    path.rsplit(['/', '\\'])
+        .next()
+        .filter(|name| name.len() <= FILE_NAME_BYTES_MAX && artifact::is_path(name))
 }
 
 /// The secrets that were substituted into an action. The default is none.
@@ -152,8 +174,8 @@ pub(crate) fn substitute(
     id_tokens: &IdTokenSource,
 ) -> Result<SecretUse, AttemptFailure> {
     let id_token = |audience: &str| id_tokens(order, audience);
-    let mut written = literal_credentials(action);
-    written.extend(secret_values(order));
+    let named = [named_literals(action), secret_parameters(order)].concat();
+    let written = Vec::from_iter(named.iter().map(|(_, value)| value.clone()));
     let values = order.values.as_ref().map(|values| parse_values(&values.document)).transpose();
     let done = values.map_err(Refusal::of_value).and_then(|values| {
         let mut substitution = Substitution::new(&order.tenant, secrets, &id_token)
@@ -176,7 +198,7 @@ pub(crate) fn substitute(
         }
         let mut search = SecretSearch::default();
         if !action.artifacts().is_empty() {
-            let secrets = [substitution.named_secrets(), secret_parameters(order)].concat();
+            let secrets = [substitution.named_secrets(), named].concat();
             search = SecretSearch::new(&order.tenant, action, &secrets);
         }
         Ok(SecretUse { search, ..substitution.finish(&written) })
@@ -289,6 +311,19 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_file_keeps_its_name_but_cannot_choose_its_directory() {
+        let name = |given: &str| {
+            file_name(&Json::parse(&format!(r#"{{"name":{}}}"#, quoted(given)))?).map(str::to_owned)
+        };
+        for given in ["März 1.csv", "../../März 1.csv", r"C:\Users\März 1.csv"] {
+            assert_eq!(name(given).as_deref(), Some("März 1.csv"));
+        }
+        for given in ["", "..", "a/", "a\nb", &"a".repeat(256)] {
+            assert_eq!(name(given), None, "{given}");
+        }
+    }
+
     #[tokio::test]
     async fn only_the_attempt_sees_a_secret() {
         let lines = Lines::new();
@@ -372,6 +407,28 @@ mod tests {
         for (content, name) in [("123456".to_owned(), "number"), (token, "id_token")] {
             let file = used.search.file().expect("it has secrets");
             assert_eq!(file.next(content.into()).await.err().as_deref(), Some(name));
+        }
+    }
+
+    #[tokio::test]
+    async fn artifacts_are_searched_for_literal_credentials_unless_they_are_declared() {
+        let mut program = ProcessAction::new("/bin/sh");
+        program.args = vec!["export PGPASSWORD='Pg-s3cret'; MYSQL_PASSWORD=mysql run".into()];
+        program.env.insert("DB".into(), "postgres://app:two%20words@db/app".into());
+        program.artifacts = vec!["*".into()];
+        let mut action = Action::Process(program);
+        action.change_extension(|it| it.secrets_in_artifacts = vec!["literal.MYSQL_PASSWORD".into()]);
+        let order = order(action.clone());
+        let used =
+            substitute(&mut action, &order, &secrets(), &|_| Ok(()), &id_tokens()).expect("substituted");
+
+        for (content, name) in [
+            ("PW=Pg-s3cret\n", Some("literal.PGPASSWORD")),
+            ("two words\n", Some("literal.DB")),
+            ("mysql\n", None),
+        ] {
+            let file = used.search.file().expect("it has credentials");
+            assert_eq!(file.next(content.into()).await.err().as_deref(), name);
         }
     }
 

@@ -3,10 +3,12 @@
 //! Actix's own HTTP/2 needs h2 0.3, which has no fix for RUSTSEC-2026-0258. Actix and hyper use different versions of
 //! the `http` crate, so heads are converted field by field.
 
+use std::cell::RefCell;
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
+use std::rc::Rc;
 use std::time::Duration;
 
 use actix_http::body::{BodySize, BoxBody, MessageBody as _};
@@ -17,15 +19,17 @@ use actix_service::boxed::RcService;
 use actix_web::web::Bytes;
 use futures::stream::{self, LocalBoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use http_body_util::{BodyExt as _, StreamBody};
-use hyper::body::{Frame, Incoming};
+use http_body_util::{BodyDataStream, BodyExt as _, StreamBody};
+use hyper::body::{Body as _, Frame, Incoming};
 use hyper::header::{CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING};
+use hyper::http::request::Parts;
 use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncReadExt as _;
 
 use crate::connection::Connection;
+use crate::server::LINGER;
 
 /// Maximum concurrent requests on one connection. A client queues further ones, or opens another connection.
 const STREAMS_MAX: u32 = 1_000;
@@ -38,6 +42,7 @@ const PREFACE_BYTES: usize = 24;
 pub(crate) type Application = RcService<Request, Response<BoxBody>, Response<BoxBody>>;
 
 type Body = StreamBody<LocalBoxStream<'static, io::Result<Frame<Bytes>>>>;
+type RequestBody = Rc<RefCell<BodyDataStream<Incoming>>>;
 type ConversionError = Box<dyn Error + Send + Sync>;
 
 /// Runs hyper's tasks on the worker thread, because the application cannot leave it.
@@ -94,16 +99,27 @@ async fn respond(
     peer: Option<SocketAddr>,
     application: Application,
 ) -> Result<hyper::Response<Body>, ConversionError> {
+    let (parts, body) = request.into_parts();
+    let has_body = !body.is_end_stream();
+    let body = Rc::new(RefCell::new(body.into_data_stream()));
+
     // Hyper drops this future when the client resets the stream. A handler with several steps must not stop between them.
-    let handler = actix_web::rt::spawn(application.call(to_actix(request, peer)?));
+    let handler = actix_web::rt::spawn(application.call(to_actix(&parts, body.clone(), peer)?));
     let (Ok(response) | Err(response)) = handler.await?;
+
+    // Dropping an unread body resets the stream right after the response. RFC 9113 allows that, but curl 7.88 then
+    // discards the response.
+    if has_body && let Some(body) = Rc::into_inner(body) {
+        let mut body = body.into_inner();
+        let discarding = async move { while let Some(Ok(_)) = body.next().await {} };
+        actix_web::rt::spawn(tokio::time::timeout(LINGER, discarding));
+    }
     to_hyper(response)
 }
 
-fn to_actix(request: hyper::Request<Incoming>, peer: Option<SocketAddr>) -> Result<Request, ConversionError> {
-    let (parts, body) = request.into_parts();
-    let body =
-        body.into_data_stream().map_err(|error| PayloadError::Incomplete(Some(io::Error::other(error))));
+fn to_actix(parts: &Parts, body: RequestBody, peer: Option<SocketAddr>) -> Result<Request, ConversionError> {
+    let body = stream::poll_fn(move |context| body.borrow_mut().poll_next_unpin(context))
+        .map_err(|error| PayloadError::Incomplete(Some(io::Error::other(error))));
     let mut request = Request::with_payload(Payload::from(body.boxed_local()));
     let head = request.head_mut();
     head.method = parts.method.as_str().parse()?;

@@ -49,7 +49,7 @@ const GRACE_SECONDS: u64 = 10;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the rest of a body is discarded after an early refusal. Closing at once would reset the
 /// connection, and a client that is still sending would not see the response.
-const LINGER: Duration = Duration::from_secs(2);
+pub(crate) const LINGER: Duration = Duration::from_secs(2);
 /// How long an idle connection is kept.
 const KEEP_ALIVE: Duration = Duration::from_secs(75);
 /// How long browsers may cache a CORS preflight response.

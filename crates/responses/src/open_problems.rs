@@ -28,8 +28,8 @@ pub struct OpenProblemPage {
 /// Something that needs a person.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct OpenProblem {
-    /// `host`, `unreachable`, `memory`, `shard`, `declined`, `waiting`, `blocked`, `failed`, `missing`, `overdue`, `cancelled`,
-    /// `left_out`, `alert`, `destination` or `expiring`. A later release may add kinds.
+    /// `host`, `unreachable`, `memory`, `shard`, `suspended`, `declined`, `waiting`, `blocked`, `failed`, `missing`, `overdue`,
+    /// `cancelled`, `left_out`, `alert`, `destination` or `expiring`. A later release may add kinds.
     pub kind: String,
     /// The name of the task, host or other object that it is about.
     pub subject: String,

@@ -39,8 +39,7 @@ pub fn is_secret_header(name: &str) -> bool {
 }
 
 /// Whether a variable's name suggests a credential.
-#[must_use]
-pub fn is_secret_variable(name: &str) -> bool {
+fn is_secret_variable(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     VARIABLES.iter().any(|end| name.ends_with(end))
 }

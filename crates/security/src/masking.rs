@@ -1,4 +1,5 @@
-//! Finds the literal credentials of a definition. One search decides what is masked in the definition and in the output.
+//! Finds the literal credentials of a definition. One search decides what is masked in the definition and in the output,
+//! what gets a warning, and what an artifact must not contain.
 //!
 //! A reusable step declares its credentials. Others are recognised by the names of headers, variables, fields and options,
 //! and in URLs. The [walk](escapement_domain::task::texts) decides which texts are searched.
@@ -9,15 +10,21 @@
 mod tests;
 mod words;
 
+use std::ops::Range;
+
 use escapement_domain::braces;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::parameter_kinds::MASK;
 use escapement_domain::task::texts::{Content, Slot, Text, standard_credentials};
 use serde_json::{Map, Value};
 
-use self::words::{Found, UrlLogin, after_scheme, credentials_in, is_switch};
+pub use self::words::is_switch;
+use self::words::{Found, UrlLogin, after_scheme, credentials_in};
 use crate::credentials::is_credential_name;
 use crate::references;
+
+/// Longer names of credentials are cut, so that `secrets_in_artifacts` accepts them.
+const NAME_CHARS_MAX: usize = 60;
 
 /// What the surroundings of a text say about it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,8 +63,8 @@ pub struct Findings {
     pub masked: Option<String>,
     /// Whether it has a mask in the place of a credential.
     pub has_mask: bool,
-    /// The texts that would reveal its credentials in output.
-    values: Vec<String>,
+    /// The texts that would reveal its credentials in output, each after the name that it has within the text.
+    values: Vec<(Option<String>, String)>,
     /// Whether it is the JSON of tasks, in which `uses` names a step.
     is_document: bool,
 }
@@ -67,9 +74,9 @@ impl Findings {
     fn search_words(&mut self, text: &str, login: UrlLogin) -> Option<String> {
         let mut masked = String::new();
         let mut end = 0;
-        for Found { range, values } in credentials_in(text, login) {
+        for Found { range, values, name } in credentials_in(text, login) {
             self.has_mask |= values.is_empty();
-            self.values.extend(values);
+            self.values.extend(values.into_iter().map(|value| (name.clone(), value)));
             masked.extend([&text[end..range.start], MASK]);
             end = range.end;
         }
@@ -77,6 +84,7 @@ impl Findings {
     }
 
     fn search_text(&mut self, text: &str, hint: Hint) -> Option<String> {
+        let earlier = self.values.len();
         let in_words = self.search_words(text, UrlLogin::Whole);
         if hint == Hint::None || hint == Hint::Named && is_switch(text) {
             return in_words;
@@ -87,7 +95,11 @@ impl Findings {
         }
 
         let Some(literal) = literal_part(text) else { return in_words };
-        self.values.push(after_scheme(&literal).unwrap_or(&literal).to_owned());
+        // A name within the text is part of the credential, so no message may have it.
+        for (name, _) in &mut self.values[earlier..] {
+            *name = None;
+        }
+        self.values.push((None, after_scheme(&literal).unwrap_or(&literal).to_owned()));
         Some(MASK.into())
     }
 
@@ -179,6 +191,15 @@ impl Searched<'_> {
         }
     }
 
+    /// The name of its variable, header or option, or else that of its field.
+    fn name(&self) -> &str {
+        match (self.text.slot, &self.option) {
+            (Slot::Entry(name), _) => name,
+            (_, Some(option)) => option.trim_start_matches('-').trim_end_matches(':'),
+            (_, None) => self.text.field,
+        }
+    }
+
     /// Searches it.
     #[must_use]
     pub fn findings(&self) -> Findings {
@@ -224,11 +245,23 @@ pub fn visit_searched(action: &mut Action, visit: &mut dyn FnMut(Searched<'_>)) 
     });
 }
 
-/// The values that are masked in an action, which its attempts therefore mask in their output. The action is not changed.
-pub fn masked_values(action: &mut Action) -> Vec<String> {
+/// The values that are masked in an action, each after the name that it has in `secrets_in_artifacts`. The action is not
+/// changed.
+pub fn masked_values(action: &mut Action) -> Vec<(String, String)> {
     let mut values = Vec::new();
-    visit_searched(action, &mut |searched| values.append(&mut searched.findings().values));
+    visit_searched(action, &mut |searched| {
+        for (name, value) in searched.findings().values {
+            let name = name.as_deref().unwrap_or(searched.name());
+            values.push((format!("literal.{name:.NAME_CHARS_MAX$}"), value));
+        }
+    });
     values
+}
+
+/// The bytes that are masked in a free text, such as a script.
+#[must_use]
+pub fn masked_ranges(text: &str) -> Vec<Range<usize>> {
+    credentials_in(text, UrlLogin::Whole).into_iter().map(|found| found.range).collect()
 }
 
 /// Masks the credentials in the JSON of a task or a setting, or in a part of it.

@@ -306,8 +306,11 @@ mod tests {
             format!("| `{name}` | `{role}` | {} |\n", permission.allows())
         };
         let table: String = Permission::ALL.iter().map(row).collect();
-        let manual = include_str!("../../../docs/operations/security.md");
-        assert!(manual.contains(&table), "docs/operations/security.md has other rows than these:\n{table}");
+        let manual = include_str!("../../../docs/operations/permissions.md");
+        assert!(
+            manual.contains(&table),
+            "docs/operations/permissions.md has other rows than these:\n{table}"
+        );
     }
 
     #[test]

@@ -16,6 +16,16 @@ use crate::read_models::HistoryError;
 use crate::rejection_wording::reworded;
 use crate::workflows::approvals::ApprovalError;
 
+/// The start of the refusal by `stored_bytes`. A node decides that outside the state machine, so it is logged under its
+/// idempotency key as a validation error, which has only a text.
+const QUOTA_REACHED: &str = "the tenant's quota is reached: ";
+
+/// Whether the text of a validation error is the refusal by the quota `stored_bytes`.
+#[must_use]
+pub fn is_storage_quota(detail: &str) -> bool {
+    detail.starts_with(QUOTA_REACHED)
+}
+
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ServiceError {
@@ -186,6 +196,11 @@ impl ServiceError {
     /// Creates an internal error.
     pub(crate) fn internal(detail: impl Into<String>) -> Self {
         Self::Broken { detail: detail.into() }
+    }
+
+    /// Creates the refusal by the quota `stored_bytes`.
+    pub(crate) fn storage_quota(usage: &str) -> Self {
+        Self::unschedulable("", &format!("{QUOTA_REACHED}{usage}"))
     }
 
     fn unschedulable(pointer: &str, detail: &str) -> Self {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::record::Record;
-use escapement_domain::security::{API_KEY_SUBJECT, ApiKey, SecurityEvent, Suspension};
+use escapement_domain::security::{API_KEY_SUBJECT, SecurityEvent, Suspension};
 use escapement_domain::timestamp::Timestamp;
+use escapement_domain::workflow::WorkflowEvent;
 
 use crate::evidence::{Evidence, Violation};
 use crate::world::api_keys::{OWNER, Probe};
@@ -18,11 +19,13 @@ pub struct Coverage {
     pub overlapping: u64,
     /// A secret of a suspended key.
     pub suspended: u64,
+    /// An approval that was granted.
+    pub approved: u64,
 }
 
 struct Secret {
     digest: [u8; 32],
-    person: Arc<str>,
+    people: BTreeSet<Arc<str>>,
     until: Timestamp,
 }
 
@@ -35,14 +38,20 @@ struct Key {
 #[derive(Default)]
 struct Model {
     keys: BTreeMap<Arc<str>, Key>,
-    /// The person who got the latest secret of each key, by the key's subject.
-    people: BTreeMap<String, Arc<str>>,
 }
 
 impl Model {
-    fn issue(&mut self, name: &Arc<str>, digest: [u8; 32], actor: &Arc<str>, overlap_until: Timestamp) {
-        let person = self.people.get(&**actor).unwrap_or(actor).clone();
-        self.people.insert(ApiKey::subject(name), person.clone());
+    /// The people who can have sent the request of a record.
+    fn senders(&self, record: &Record) -> BTreeSet<Arc<str>> {
+        let Some(name) = record.header.actor.strip_prefix(API_KEY_SUBJECT) else {
+            return [record.header.actor.clone()].into();
+        };
+        let secrets = self.keys.get(name).into_iter().flat_map(|key| &key.secrets);
+        secrets.filter(|it| record.header.at < it.until).flat_map(|it| &it.people).cloned().collect()
+    }
+
+    fn issue(&mut self, name: &Arc<str>, digest: [u8; 32], record: &Record, overlap_until: Timestamp) {
+        let people = self.senders(record);
 
         let key = self.keys.entry(name.clone()).or_default();
         if !std::mem::take(&mut key.suspended_with).is_empty() {
@@ -51,34 +60,37 @@ impl Model {
         for secret in &mut key.secrets {
             secret.until = secret.until.min(overlap_until);
         }
-        key.secrets.push(Secret { digest, person, until: Timestamp::MAX });
+        key.secrets.push(Secret { digest, people, until: Timestamp::MAX });
     }
 
     fn read(&mut self, record: &Record, event: &SecurityEvent) {
         let at = record.header.at;
-        let actor = &record.header.actor;
         match event {
-            SecurityEvent::ApiKeyCreated { key, .. } => self.issue(&key.name, key.digest, actor, at),
+            SecurityEvent::ApiKeyCreated { key, .. } => self.issue(&key.name, key.digest, record, at),
             SecurityEvent::ApiKeyRotated { name, digest, overlap_until, .. } => {
-                self.issue(name, *digest, actor, *overlap_until);
+                self.issue(name, *digest, record, *overlap_until);
                 // What has ended by the leader's clock stays ended on a node whose clock is behind.
                 self.keys.entry(name.clone()).or_default().secrets.retain(|secret| at < secret.until);
             }
             SecurityEvent::ApiKeyRevoked { name, .. } => {
                 self.keys.remove(name);
             }
-            // Disabling a user again records only the second of these.
+            // Disabling a user again records only the later ones of these.
             SecurityEvent::UserDisabled { subject, .. }
+            | SecurityEvent::ApiKeyOverlapsEnded { subject, .. }
             | SecurityEvent::ApiKeysSuspended { cause: Suspension::User(subject), .. }
                 if !subject.starts_with(API_KEY_SUBJECT) =>
             {
                 for (name, key) in &mut self.keys {
-                    if !key.secrets.iter().any(|secret| secret.person == *subject && at < secret.until) {
-                        continue;
-                    }
                     if *name == record.header.correlation_id {
                         key.suspended_with.remove(subject);
-                    } else {
+                        continue;
+                    }
+                    let has_earlier = |it: &Secret| it.until != Timestamp::MAX && it.people.contains(subject);
+                    if key.secrets.iter().any(|secret| has_earlier(secret) && at < secret.until) {
+                        key.secrets.retain(|secret| !has_earlier(secret));
+                    }
+                    if key.secrets.last().is_some_and(|current| current.people.contains(subject)) {
                         key.suspended_with.insert(subject.clone());
                     }
                 }
@@ -114,6 +126,30 @@ impl Model {
     }
 }
 
+/// Finds the approvals that one person can have both asked for and granted.
+fn own_approvals(records: &[Record], coverage: &mut Coverage) -> Vec<Violation> {
+    let mut found = Vec::new();
+    let mut model = Model::default();
+    let mut starters = BTreeMap::new();
+    for record in records {
+        match &record.event {
+            Event::Security(event) => model.read(record, event),
+            Event::TaskScheduled { execution, .. } => {
+                starters.insert(*execution, model.senders(record));
+            }
+            Event::Workflow(WorkflowEvent::ApprovalDecided { run, is_granted: true, .. }, _) => {
+                coverage.approved += 1;
+                if starters.get(run).is_some_and(|people| !people.is_disjoint(&model.senders(record))) {
+                    let detail = format!("{} has approved the run {run}", record.header.actor);
+                    found.push(Violation { invariant: "key-requester", detail });
+                }
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
 /// Checks a run of API keys.
 #[must_use]
 pub fn judge(evidence: &Evidence, probes: &[Probe]) -> (Vec<Violation>, Coverage) {
@@ -139,6 +175,7 @@ pub fn judge(evidence: &Evidence, probes: &[Probe]) -> (Vec<Violation>, Coverage
     let mut changes = changes.into_iter().peekable();
     let mut model = Model::default();
     let mut coverage = Coverage::default();
+    found.extend(own_approvals(&evidence.records, &mut coverage));
     for Probe { sequence, at, secrets } in probes {
         while let Some((record, event)) = changes.next_if(|(record, _)| record.header.sequence <= *sequence) {
             model.read(record, event);

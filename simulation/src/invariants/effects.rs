@@ -165,10 +165,18 @@ fn may_cause(request: &ClientRequest, event: &Event) -> bool {
         | (ClientRequest::RetryRun(_), Event::TaskReopened { .. }) => true,
         (
             ClientRequest::Workflow(WorkflowChange::Decide {
-                execution: requested, is_granted: wanted, ..
+                execution: requested,
+                is_granted: wanted,
+                wave,
+                ..
             }),
-            Event::Workflow(WorkflowEvent::ApprovalDecided { execution, is_granted, .. }, _),
-        ) => (requested, wanted) == (execution, is_granted),
+            Event::Workflow(WorkflowEvent::ApprovalDecided { execution, is_granted, parameters, .. }, _),
+        ) => {
+            // Without a value, the approval has its default or no parameters.
+            let expected = format!(r#"{{"wave":{}}}"#, wave.unwrap_or(0));
+            let has_values = parameters.as_ref().map_or(wave.is_none(), |it| it.text() == Some(&*expected));
+            (requested, wanted) == (execution, is_granted) && has_values
+        }
         (
             ClientRequest::ChangeOccurrence(requested, instant, wanted),
             Event::TaskOccurrenceChanged { task, at, change, .. },

@@ -5,6 +5,8 @@
 //! The conditions are recomputed from the definitions and the recorded outcomes. Steps whose chain changed
 //! during the run are checked only for duplicates, and tasks in several chains not at all: the records do not
 //! show which outcomes they counted.
+//!
+//! A task with `after` in a list of triggers is a step of no run. It starts, or is skipped, for each fitting end of its predecessor.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,8 +36,17 @@ struct Run {
     steps: BTreeMap<TaskId, Option<Status>>,
 }
 
+/// An `after` with one task in a list of triggers.
+struct ListedLink {
+    awaited: TaskId,
+    condition: AfterCondition,
+    /// The successes and failures that it has yet to follow.
+    owed: usize,
+}
+
 #[derive(Default)]
 struct ChainModel {
+    listed: BTreeMap<(TenantId, TaskId), ListedLink>,
     links: BTreeMap<(TenantId, TaskId), Link>,
     runs: BTreeMap<ExecutionId, Run>,
     executions: BTreeMap<ExecutionId, (TaskId, ExecutionId)>,
@@ -50,6 +61,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut model = ChainModel::default();
     for record in evidence.records.iter().filter(|record| !record.event.is_of_step()) {
         model.check_time_and_force(record);
+        model.read_listed(record);
         model.read(record);
     }
     model.check_undecided();
@@ -84,6 +96,45 @@ impl ChainModel {
             _ => {}
         }
         self.origins.follow(event);
+    }
+
+    fn read_listed(&mut self, record: &Record) {
+        let tenant = record.header.tenant;
+        match &record.event {
+            Event::TaskCreated { task, rules, .. } | Event::TaskUpdated { task, rules, .. } => {
+                self.listed.remove(&(tenant, *task));
+                if let Some(after) = rules.after.as_ref().filter(|after| after.is_listed)
+                    && let [awaited] = after.tasks[..]
+                {
+                    self.listed
+                        .insert((tenant, *task), ListedLink { awaited, condition: after.condition, owed: 0 });
+                }
+            }
+            Event::TaskDeleted { task, .. } => drop(self.listed.remove(&(tenant, *task))),
+            Event::TaskCompleted { task, .. } | Event::TaskFailed { task, .. } => {
+                let unmet = match record.event {
+                    Event::TaskCompleted { .. } => AfterCondition::AnyFailed,
+                    _ => AfterCondition::AllSucceeded,
+                };
+                for ((owner, _), link) in &mut self.listed {
+                    link.owed +=
+                        usize::from((*owner, link.awaited) == (tenant, *task) && link.condition != unmet);
+                }
+            }
+            Event::TaskScheduled { task, occurrence, .. } | Event::TaskSkipped { task, occurrence, .. } => {
+                let Some(link) = self.listed.get_mut(&(tenant, *task)) else { return };
+                match occurrence {
+                    // Other ends, such as timeouts, can start it too.
+                    Occurrence::Joined { .. } => link.owed = link.owed.saturating_sub(1),
+                    Occurrence::After { run, .. } => {
+                        self.found
+                            .push(format!("task {task} has a list of triggers, but is a step of run {run}"));
+                    }
+                    _ => {}
+                }
+            }
+            _ => {}
+        }
     }
 
     fn read(&mut self, record: &Record) {
@@ -216,6 +267,9 @@ impl ChainModel {
                     missing.push(format!("step {task} of run {id} was never decided"));
                 }
             }
+        }
+        for ((_, task), link) in self.listed.iter().filter(|(_, link)| link.owed > 0) {
+            missing.push(format!("task {task} has not followed {} ends of task {}", link.owed, link.awaited));
         }
         self.found.extend(missing);
     }

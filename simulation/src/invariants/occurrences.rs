@@ -176,7 +176,7 @@ impl Truth {
         match record.event {
             Event::TaskCreated { ref rules, next, .. } | Event::TaskUpdated { ref rules, next, .. } => {
                 self.has_steps |= rules.is_workflow();
-                self.is_uncountable |= rules.after.is_some();
+                self.is_uncountable |= rules.chained().is_some();
                 // A new one-off time can lie within a pause that is over, but nobody chose to skip it. Other updates keep such a
                 // pause, because a host may report its occurrences much later.
                 if matches!(rules.timing, Timing::Once { .. }) && next != self.next {

@@ -1,23 +1,27 @@
 //! A run with the life of API keys as its only workload, under the faults of a profile.
 //!
 //! Two people and their keys create and rotate keys. An administrator disables and enables the people, and confirms and
-//! revokes keys. After each request, a random node is asked about the latest secrets that any client has got.
+//! revokes keys. After each request, a random node is asked about the latest secrets that any client has got. The people and their keys
+//! also start runs, and try to approve them.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
 use escapement_documents::tasks::ValidatedTask;
 use escapement_domain::command::Idempotency;
+use escapement_domain::identifier::TaskId;
 use escapement_domain::response::Rejection;
 use escapement_domain::security::{ApiKey, KeyLimits};
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::workflow::{Approval, Step, StepWork};
 use escapement_security::{ApiKeyText, CustomRoles, Role};
+use escapement_service::workflows::approval_input::DecisionInput;
 use escapement_service::{ApiKeyInput, Caller, OwnedTasks, RotationInput, Service, ServiceError};
 use futures::FutureExt;
 use tokio::task::spawn_local;
 
-use super::batches::{action, task};
+use super::batches::{action, steps, task};
 use super::clients::caller;
 use super::{World, in_runtime};
 use crate::evidence::Evidence;
@@ -154,6 +158,58 @@ async fn work(world: Rc<World>, observations: Rc<Observations>) {
     for _ in 0..OPERATORS {
         spawn_local(operate(world.clone(), observations.clone()));
     }
+    release(&world).await;
+}
+
+/// A person or a key, which need not exist.
+fn any_subject(world: &World) -> String {
+    world.context.draw(|rng| match rng.between(0, 1) {
+        0 => rng.pick(&PEOPLE).to_owned(),
+        _ => ApiKey::subject(rng.pick(&KEYS)),
+    })
+}
+
+async fn create_gate(service: Service) -> Result<TaskId, ServiceError> {
+    let approval = Approval { not_requester: true, expires: Some(Span::seconds(3)), ..Approval::default() };
+    let action = steps(Step::new("gate", StepWork::Approval(approval)));
+    let gate = ValidatedTask { definition: task("gate", Trigger::Manual, action), state: None };
+    let idempotency = Some(Idempotency { key: "gate".into(), digest: [0; 32] });
+    Ok(service.task_service().create_task(&Caller { idempotency, ..caller(None) }, gate).await?.id)
+}
+
+/// Tries to grant the newest approval, and then starts another run.
+async fn approve_and_start(
+    service: Service,
+    gate: TaskId,
+    approver: Caller,
+    starter: Caller,
+) -> Result<(), ServiceError> {
+    let workflows = service.workflow_service();
+    if let Some(waiting) = workflows.waiting_approvals(&approver).await?.last() {
+        // The checker reads the outcome from the records.
+        let _ = workflows.decide_approval(&approver, waiting.id, true, DecisionInput::default()).await;
+    }
+    service.task_service().run_task(&starter, gate).await.map(drop)
+}
+
+/// Starts and approves runs until the world heals.
+async fn release(world: &World) {
+    let gate = loop {
+        match world.call(REQUEST_TIMEOUT_MS, |service| create_gate(service).boxed_local()).await {
+            Some(Ok(gate)) => break gate,
+            Some(Err(_)) | None => world.pause(300).await,
+        }
+    };
+
+    while world.healed().is_none() {
+        let approver = acting_as(any_subject(world));
+        let starter = acting_as(any_subject(world));
+        let request = world.call(REQUEST_TIMEOUT_MS, move |service| {
+            approve_and_start(service, gate, approver, starter).boxed_local()
+        });
+        let _ = request.await;
+        world.pause(world.context.draw(|rng| rng.between(100, 900))).await;
+    }
 }
 
 /// Sends random orders until the world heals.
@@ -162,10 +218,7 @@ async fn operate(world: Rc<World>, observations: Rc<Observations>) {
         let draw = |low, high| world.context.draw(|rng| rng.between(low, high));
         let name = world.context.draw(|rng| rng.pick(&KEYS));
         let person = world.context.draw(|rng| rng.pick(&PEOPLE));
-        let issuer = match draw(0, 1) {
-            0 => person.to_owned(),
-            _ => ApiKey::subject(world.context.draw(|rng| rng.pick(&KEYS))),
-        };
+        let issuer = any_subject(&world);
         let order = match draw(0, 13) {
             0..=2 => Order::Create,
             3..=6 => Order::Rotate(Span(draw(0, 3) * 500)),

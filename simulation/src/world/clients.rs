@@ -28,7 +28,7 @@ use super::host::NodeRequest;
 use super::{World, first_eight, job_client, start_clients, timer_clients, workflow_clients};
 use crate::definitions::{
     BLOCKING_MS_MAX, Behaviour, CALENDAR, EVENT, FILTER_FIELD, POOL, draw, draw_calendar, draw_idle,
-    draw_plain, maybe_add_filter_expression, maybe_add_upstream, prolong,
+    draw_plain, maybe_add_filter_expression, maybe_add_upstream, maybe_list_upstream, prolong,
 };
 use crate::evidence::{
     AdmissionChange, ClientRequest, ClientResponse, EVENTS_READ, Missing, ObservedTask, Operation,
@@ -153,9 +153,11 @@ impl Client {
                         if world.settings.profile == Profile::Partition {
                             prolong(&mut definition);
                         }
+                        let own = definition.trigger.clone();
                         maybe_add_upstream(&mut definition, rng, &tasks);
-                        // The older format has no expressions.
+                        // The older format has no expressions, and no `after` in a list.
                         if world.settings.profile != Profile::Upgrade {
+                            maybe_list_upstream(&mut definition, own);
                             maybe_add_filter_expression(&mut definition);
                         }
                         definition

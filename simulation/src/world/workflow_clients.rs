@@ -15,7 +15,7 @@ use escapement_domain::timestamp::Span;
 use escapement_formats::json;
 use escapement_service::executions::corrections::RetryCorrection;
 use escapement_service::test_results::TargetName;
-use escapement_service::workflows::approval_input::DecisionInput;
+use escapement_service::workflows::approval_input::decision;
 use escapement_service::{Caller, Service, ServiceError};
 use futures::FutureExt as _;
 
@@ -25,8 +25,8 @@ use crate::definitions::POOL;
 use crate::evidence::{AdmissionChange, ClientRequest, ClientResponse, OperationOutcome, WorkflowChange};
 use crate::rng::SimRng;
 use crate::workflows::{
-    FAILING_STEPS, FixedTask, LOAD_PERIOD_MS, LOCK_POOL, STEP_POOL, STEPS_MAX, draw, load, repairable,
-    step_name,
+    FAILING_STEPS, FixedTask, LOAD_PERIOD_MS, LOCK_POOL, STEP_POOL, STEPS_MAX, ask_for_wave, draw, load,
+    repairable, step_name,
 };
 
 /// Their tenant, which has no other clients in this profile.
@@ -139,7 +139,11 @@ pub(super) async fn approve_in(world: Rc<World>, tenant: &'static str) {
                 matches!(open.rules.requirement, Requirement::Approval { .. })
             })?;
             let (is_granted, is_requester) = (rng.per_mille(700), rng.per_mille(300));
-            rng.per_mille(500).then_some(WorkflowChange::Decide { execution, is_granted, is_requester })
+            let ledger = world.home(tenant).ledger.borrow();
+            let approval = ledger.state().approval_of(ledger.state().execution(execution)?);
+            let asks = approval.is_some_and(|it| !it.parameters.is_empty());
+            let wave = (is_granted && asks && rng.per_mille(700)).then_some(1);
+            rng.per_mille(500).then_some(WorkflowChange::Decide { execution, is_granted, is_requester, wave })
         });
         match decision {
             Some(decision) => drop(perform_in(&world, tenant, ClientRequest::Workflow(decision)).await),
@@ -242,7 +246,13 @@ impl World {
                 FixedTask::Joins if !knows_joins => FixedTask::Release,
                 next => next,
             };
-            return ClientRequest::Create(vec![next.definition(tasks)]);
+            let mut definition = next.definition(tasks);
+            if matches!(next, FixedTask::Release)
+                && self.ledger.borrow().state().supports(Capability::ApprovalParameters)
+            {
+                ask_for_wave(&mut definition);
+            }
+            return ClientRequest::Create(vec![definition]);
         };
         let callable = &fixed[..=FixedTask::Procedure as usize];
         if others.len() < RANDOM_TASKS {
@@ -342,11 +352,13 @@ pub(super) async fn apply_change(
         WorkflowChange::Skip(run, step) => {
             service.workflow_service().skip_step(&caller, run, &step, "simulated").await?;
         }
-        WorkflowChange::Decide { execution, is_granted, is_requester } => {
+        WorkflowChange::Decide { execution, is_granted, is_requester, wave } => {
             if !is_requester {
                 caller.principal.subject = "approver".into();
             }
-            let input = DecisionInput::default();
+            let body = wave.map(|wave| format!(r#"{{"parameters":{{"wave":{wave}}}}}"#));
+            let node = body.as_ref().and_then(|body| json::parse(body.as_bytes()).ok());
+            let input = decision(node).map_err(|faults| ServiceError::Invalid { faults })?;
             service.workflow_service().decide_approval(&caller, execution, is_granted, input).await?;
         }
     }

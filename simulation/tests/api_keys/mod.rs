@@ -20,7 +20,8 @@ fn check_passes(profile: Profile, active_ms: u64) {
         let (found, coverage) = judge(&evidence, &probes);
         println!("{profile} {seed}: {coverage:?}");
         assert!(found.is_empty(), "{profile} {seed}: {}", found[0]);
-        assert!(coverage.overlapping > 0 && coverage.suspended > 0, "{profile} {seed}: too little happened");
+        let rarest = coverage.overlapping.min(coverage.suspended).min(coverage.approved);
+        assert!(rarest > 0, "{profile} {seed}: too little happened");
     }
 }
 
@@ -39,9 +40,12 @@ fn api_keys_keep_their_invariants_under_faults() {
 #[test]
 #[ignore = "long"]
 fn the_planted_bugs_of_api_keys_are_found() {
-    for (defect, invariant) in
-        [(Defect::OverlookedKey, "key-suspended"), (Defect::EndlessOverlap, "key-ended")]
-    {
+    for (defect, invariant) in [
+        (Defect::OverlookedKey, "key-suspended"),
+        (Defect::EndlessOverlap, "key-ended"),
+        (Defect::SurvivingSecret, "key-ended"),
+        (Defect::ForgottenHolder, "key-requester"),
+    ] {
         let planted = Planted::with(Plant::Defect(defect)).expect("the feature");
         let finds = |seed| {
             let (evidence, probes) = api_keys::run(seed, Profile::Calm, 30_000, planted).expect("a runtime");

@@ -37,7 +37,10 @@ const DESCRIPTIONS: [(&str, &str); 75] = [
         "AttemptUnreachable",
         "An attempt that is bound to its host has been out of contact for its `lost_after`.",
     ),
-    ("ApprovalGranted", "The record's actor granted an approval. The next event ends the step."),
+    (
+        "ApprovalGranted",
+        "The record's actor granted an approval, with the `parameters` that it asked for. The next event ends the step.",
+    ),
     ("ApprovalRejected", "The record's actor rejected an approval. The next event fails the step."),
     ("ArtifactRead", "The actor downloaded an artifact of an execution. Repeats are counted together."),
     ("OutputRead", "The actor read the output of an execution. Repeats are counted together."),

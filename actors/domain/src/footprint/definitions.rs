@@ -24,7 +24,7 @@ footprint! {
     }
     After, 32 {
         heap: tasks;
-        flat: condition;
+        flat: condition, is_listed;
     }
     Claims, 96 {
         heap: resources, labels, guard, per_key;
@@ -73,7 +73,7 @@ footprint! {
         flat: when, max_parallel, timeout, retry, max_losses, is_finally;
     }
     Approval, 48 {
-        heap: role;
+        heap: role, parameters;
         flat: not_requester, expires;
     }
     Call, 48 {
@@ -89,7 +89,7 @@ footprint! {
     }
     ActionExtension, 304 {
         heap: script, inherited, workspace, uses, path, secrets_in_artifacts, checkout, credentials;
-        flat: reboots, millicpus;
+        flat: reboots, millicpus, has_stdout_result;
     }
     CheckoutOptions, 56 {
         heap: ssh_key, known_hosts;

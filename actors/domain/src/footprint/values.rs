@@ -118,7 +118,7 @@ footprint! {
         estimated: dates = dates.len() * size_of::<crate::counting::RunDates>();
     }
     CalendarExtension, 32 {
-        heap: dated_windows, edits;
+        heap: dated_windows, edits, day_names;
         flat: is_enforced, has_weekdays;
     }
     TimerOrigin, 32 {

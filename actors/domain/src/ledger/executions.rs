@@ -110,6 +110,8 @@ impl Fold<'_> {
             Occurrence::Backfill { .. } if self.has_task(task) => {
                 self.get(task, at).or_else(|| self.reader().unsettled_at(task, at))
             }
+            // An `after` in a list of triggers starts no occurrence, even at the time of one.
+            Occurrence::Joined { .. } if !self.has_task(task) || self.task(task).after.is_none() => None,
             Occurrence::After { .. } | Occurrence::Joined { .. } => {
                 self.entry_of_successor(task, occurrence, at)
             }

@@ -275,7 +275,7 @@ impl Fold<'_> {
         created_at: Option<Timestamp>,
         next: Option<Timestamp>,
     ) -> bool {
-        let can_be_due = rules.timing != Timing::Unscheduled || rules.after.is_some();
+        let can_be_due = rules.timing != Timing::Unscheduled || rules.chained().is_some();
         if !can_be_due && (created_at.is_some() || !self.has_task(task)) {
             created_at.into_iter().for_each(|at| self.rows.put_created(task, at));
             return false;
@@ -294,7 +294,7 @@ impl Fold<'_> {
             row.pauses.retain(|pause| pause.through > now);
         }
         row.next = next;
-        for predecessor in rules.after.iter().flat_map(|after| &after.tasks) {
+        for predecessor in rules.chained().into_iter().flat_map(|after| &after.tasks) {
             self.task(*predecessor).successors.insert(task);
         }
         self.pass_on_zone(task);
@@ -399,7 +399,8 @@ impl Fold<'_> {
         }
 
         // A join may have come before its predecessors.
-        for task in replica.tasks().iter().filter(|task| task.tenant == tenant && task.rules.after.is_some())
+        for task in
+            replica.tasks().iter().filter(|task| task.tenant == tenant && task.rules.chained().is_some())
         {
             self.pass_on_zone(task.id);
         }

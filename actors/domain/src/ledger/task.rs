@@ -121,7 +121,7 @@ pub(super) struct OpenRun {
 impl TaskRow {
     pub(super) fn define(&mut self, rules: &Rules, definition: &Definition, at: Timestamp) {
         let zone = definition.clock().name();
-        let after = rules.after.as_deref().cloned();
+        let after = rules.chained().cloned();
         if after != self.after {
             self.after_since = at;
         }

@@ -4,9 +4,10 @@
 //! key is suspended while its secret may be in the wrong hands: with a user who was disabled, or after a restore that may
 //! have undone its revocation.
 //!
-//! Invariant: neither a rotation nor a suspension affects a task or an execution. Does not contain: creating and revoking keys.
+//! Invariant: neither a rotation nor a suspension affects a task or an execution. Does not contain: creating and revoking keys,
+//! and who holds them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -44,8 +45,10 @@ pub struct ReplacedSecret {
     digest: [u8; 32],
     /// When it ends.
     pub until: Timestamp,
-    /// The person who got it.
-    person: Arc<str>,
+    /// The user or key that has fetched it.
+    pub(super) by: Arc<str>,
+    /// The people who have got it.
+    pub(super) people: BTreeSet<Arc<str>>,
 }
 
 footprint! {
@@ -53,8 +56,8 @@ footprint! {
         heap: by, replaced;
         flat: at;
     }
-    ReplacedSecret, 56 {
-        heap: person;
+    ReplacedSecret, 80 {
+        heap: by, people;
         flat: digest, until;
     }
 }
@@ -109,6 +112,11 @@ impl StoredApiKey {
         self.rotation.as_ref().map_or(self.created_at, |rotation| rotation.at)
     }
 
+    /// The user or key that has fetched its latest secret.
+    pub(super) fn issued_by(&self) -> &Arc<str> {
+        self.rotation.as_ref().map_or(&self.created_by, |rotation| &rotation.by)
+    }
+
     /// The lifetime of its latest secret; `None` if that does not expire.
     #[must_use]
     pub fn lifetime(&self) -> Option<Span> {
@@ -122,46 +130,6 @@ impl StoredApiKey {
 }
 
 impl Security {
-    /// The people who have got a secret of a key that is valid at an instant.
-    fn people_behind(&self, tenant: TenantId, stored: &StoredApiKey, at: Timestamp) -> BTreeSet<Arc<str>> {
-        let subject: Arc<str> = ApiKey::subject(&stored.key.name).into();
-        let latest = self.person_behind(tenant, &subject).clone();
-        stored.overlapping(at).map(|it| it.person.clone()).chain([latest]).collect()
-    }
-
-    /// The names of the keys whose secret a user or another key has got, directly or through further keys.
-    #[must_use]
-    pub fn keys_known_to(&self, tenant: TenantId, subject: &Arc<str>, at: Timestamp) -> BTreeSet<Arc<str>> {
-        let mut keys = Vec::from_iter(self.api_keys_of(tenant));
-        let Some(own_name) = subject.strip_prefix(API_KEY_SUBJECT) else {
-            keys.retain(|(_, stored)| self.people_behind(tenant, stored, at).contains(subject));
-            if Defect::OverlookedKey.is_planted() {
-                keys.retain(|(_, stored)| !stored.created_by.starts_with(API_KEY_SUBJECT));
-            }
-            return keys.into_iter().map(|(name, _)| name.clone()).collect();
-        };
-
-        let mut issued = BTreeMap::<&str, Vec<&Arc<str>>>::new();
-        for (name, stored) in keys {
-            let issuers = stored.rotation.iter().map(|rotation| &rotation.by).chain([&stored.created_by]);
-            for issuer in issuers.filter_map(|issuer| issuer.strip_prefix(API_KEY_SUBJECT)) {
-                issued.entry(issuer).or_default().push(name);
-            }
-        }
-
-        // Keys can rotate each other, so each issuer is removed when it is visited.
-        let mut found = BTreeSet::new();
-        let mut unvisited = vec![own_name];
-        while let Some(issuer) = unvisited.pop() {
-            for name in issued.remove(issuer).unwrap_or_default() {
-                found.insert(name.clone());
-                unvisited.push(name);
-            }
-        }
-        found.remove(own_name);
-        found
-    }
-
     pub(super) fn evolve_api_keys(&mut self, record: &Record, event: &SecurityEvent) {
         let tenant = record.header.tenant;
         match event {
@@ -171,6 +139,9 @@ impl Security {
             SecurityEvent::ApiKeysSuspended { names, cause, kept, .. } => {
                 self.change_suspensions(tenant, names, &|all| all.push(cause.clone()));
                 self.change_suspensions(tenant, kept, &|all| all.retain(|other| other != cause));
+            }
+            SecurityEvent::ApiKeyOverlapsEnded { names, subject, .. } => {
+                self.end_overlaps(record, names, subject);
             }
             SecurityEvent::ApiKeysResumed { names, subject, .. } => {
                 self.change_suspensions(tenant, names, &|all| all.retain(|it| it.user() != Some(subject)));
@@ -205,25 +176,13 @@ impl Security {
     ) {
         let tenant = record.header.tenant;
         let at = record.header.at;
-        let subject: Arc<str> = ApiKey::subject(name).into();
-        let previous_person = self.person_behind(tenant, &subject).clone();
-        let person = self.person_behind(tenant, &record.header.actor).clone();
-
-        // A key from before format 23 names only the key that created it, and must not follow that to another person.
-        let created = self.api_keys_of(tenant).filter(|(_, stored)| stored.created_by == subject);
-        for child in
-            Vec::from_iter(created.map(|(name, _)| (tenant, Arc::<str>::from(ApiKey::subject(name)))))
-        {
-            if !self.key_creators.contains_key(&child) {
-                self.key_creators.insert(child, previous_person.clone());
-            }
-        }
-        self.key_creators.insert((tenant, subject), person);
+        let people = self.current_holders(tenant, &ApiKey::subject(name).into());
 
         let Some(stored) = self.api_keys.get_mut(&(tenant, name.clone())) else { return };
         let until = overlap_until.min(stored.key.expires_at.unwrap_or(overlap_until));
+        let by = stored.issued_by().clone();
         let mut replaced = stored.rotation.take().map(|rotation| rotation.replaced).unwrap_or_default();
-        replaced.push(ReplacedSecret { digest: stored.key.digest, until, person: previous_person });
+        replaced.push(ReplacedSecret { digest: stored.key.digest, until, by, people });
         for secret in &mut replaced {
             secret.until = secret.until.min(until);
         }
@@ -234,6 +193,19 @@ impl Security {
         stored.key.expires_at = expires_at;
         stored.rotation = Some(Box::new(KeyRotation { at, by: record.header.actor.clone(), replaced }));
         stored.suspensions.clear();
+        self.hand_out_secret(&record.header, name, until);
+    }
+
+    fn end_overlaps(&mut self, record: &Record, names: &[Arc<str>], subject: &Arc<str>) {
+        let tenant = record.header.tenant;
+        let leaver = self.leaver(tenant, subject);
+        for name in names {
+            let stored = self.api_keys.get_mut(&(tenant, name.clone()));
+            if let Some(rotation) = stored.and_then(|stored| stored.rotation.as_mut()) {
+                rotation.replaced.retain(|secret| !leaver.has_got(&secret.by, &secret.people));
+            }
+            self.shorten_holdings(&record.header, name);
+        }
     }
 }
 
@@ -310,15 +282,27 @@ impl ApplyContext<'_> {
         Ok(Accepted::Done)
     }
 
-    /// Suspends the keys of a user who is being disabled, except for those that the caller keeps.
-    pub(super) fn suspend_keys_of(&mut self, subject: &Arc<str>, kept: &[Arc<str>]) {
+    /// Takes the keys away from a disabled user, except for those that are kept. It ends the earlier secrets that the user
+    /// has got, and suspends a key if they have got its current one.
+    pub(super) fn withdraw_keys_of(&mut self, tenant: TenantId, subject: &Arc<str>, kept: &[Arc<str>]) {
         if !self.replica.supports(Capability::KeySuspensions) {
             return;
         }
-        let mut names = self.replica.security.keys_known_to(self.tenant, subject, self.at);
+        // Both lists come first, because an ended secret no longer shows which keys its holder has reached.
+        let mut known = self.replica.security.keys_known_to(tenant, subject);
+        let leaver = self.replica.security.leaver(tenant, subject);
+        let names = self.names_of_keys(tenant, &|stored| {
+            stored.overlapping(self.at).any(|secret| leaver.has_got(&secret.by, &secret.people))
+                && !kept.contains(&stored.key.name)
+        });
+
+        if !names.is_empty() && !Defect::SurvivingSecret.is_planted() {
+            let event = SecurityEvent::ApiKeyOverlapsEnded { names, subject: subject.clone(), since: Since };
+            self.record(tenant, Event::Security(event));
+        }
         let mut kept = kept.to_vec();
-        kept.retain(|name| names.remove(name));
-        self.suspend(self.tenant, &names, Suspension::User(subject.clone()), kept);
+        kept.retain(|name| known.remove(name));
+        self.suspend(tenant, &known, Suspension::User(subject.clone()), kept);
     }
 
     /// Ends the suspensions that disabling a user has caused.
@@ -339,22 +323,23 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// A restore cannot suspend the keys of a tenant that is in transit, so that happens when the tenant is active again.
+    pub(super) fn suspend_keys_restored_in_transit(&mut self, tenant: TenantId, handed_over_at: Timestamp) {
+        if self.replica.restored_at(TenantId::CLUSTER).is_some_and(|at| handed_over_at < at) {
+            self.suspend_restored_keys(tenant);
+        }
+    }
+
     /// An imported tenant inherits the users that its deleted predecessor has disabled since the export.
-    pub(super) fn suspend_keys_of_disabled_users(&mut self, tenant: TenantId) {
-        if !self.replica.supports(Capability::KeySuspensions) {
-            return;
-        }
+    pub(super) fn withdraw_keys_of_disabled_users(&mut self, tenant: TenantId) {
         let security = &self.replica.security;
-        let mut by_user = BTreeMap::<Arc<str>, BTreeSet<Arc<str>>>::new();
-        for (name, stored) in security.api_keys_of(tenant) {
-            for person in security.people_behind(tenant, stored, self.at) {
-                if security.is_disabled(tenant, &person) {
-                    by_user.entry(person).or_default().insert(name.clone());
-                }
-            }
+        let mut holders = BTreeSet::new();
+        for (name, _) in security.api_keys_of(tenant) {
+            holders.extend(security.holders_since(tenant, &ApiKey::subject(name).into(), self.at));
         }
-        for (person, names) in by_user {
-            self.suspend(tenant, &names, Suspension::User(person), Vec::new());
+        holders.retain(|person| security.is_disabled(tenant, person));
+        for person in holders {
+            self.withdraw_keys_of(tenant, &person, &[]);
         }
     }
 

@@ -35,7 +35,7 @@ impl Replica {
         let task = self.chains.first_task_of(first.occurrence).unwrap_or(first.task);
         let task = self.task(first.tenant, task)?;
 
-        if task.rules.after.is_some() {
+        if task.rules.chained().is_some() {
             // A join by date covers the intervals of all of its schedules. One by order has no occurrence.
             let date = origin.occurrence.date().filter(|_| task.definition.joins_by_date())?;
             let timetables = self.first_timetables(task.tenant, task.id);

@@ -59,6 +59,7 @@ mod incidents;
 mod index;
 mod interning;
 mod intervals;
+mod key_holders;
 mod lease_matching;
 mod leases;
 pub mod legal_holds;

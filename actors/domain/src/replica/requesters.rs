@@ -13,12 +13,44 @@ use crate::capability::Capability;
 use crate::command::{Client, RecalledRun};
 use crate::event::Event;
 use crate::execution::binding::Binding;
-use crate::execution::state::Occurrence;
-use crate::identifier::TaskId;
+use crate::execution::state::{Execution, Occurrence};
+use crate::identifier::{ExecutionId, TaskId};
 use crate::planted::Defect;
 use crate::task::state::Task;
+use crate::timestamp::Timestamp;
+
+/// An instant before which nobody has asked for a run. Only a run that a request has started directly knows a late one.
+fn first_request_at(whole: &Execution) -> Timestamp {
+    match whole.occurrence {
+        Occurrence::Manual(command)
+        | Occurrence::Event(command)
+        | Occurrence::Backfill { backfill: command, .. } => command.received_at().min(whole.fired_at),
+        _ => Timestamp::MIN,
+    }
+}
 
 impl Replica {
+    /// Whether a subject is among the requesters of an open run of a workflow. An API key counts as everybody who has held
+    /// a valid secret of it since the run was asked for.
+    #[must_use]
+    pub fn is_requester(&self, run: ExecutionId, subject: &Arc<str>) -> bool {
+        let Some((whole, state)) = self.executions.get(&run).zip(self.workflow_run(run)) else {
+            return false;
+        };
+        if state.requesters().contains(subject) {
+            return true;
+        }
+        if !self.supports(Capability::KeyCreators) {
+            return false;
+        }
+
+        let since =
+            if Defect::ForgottenHolder.is_planted() { Timestamp::MAX } else { first_request_at(whole) };
+        let holders = |subject| self.security.holders_since(whole.tenant, subject, since);
+        let people = holders(subject);
+        state.requesters().iter().any(|requester| !holders(requester).is_disjoint(&people))
+    }
+
     /// Stores the requesters in an event that creates or reopens an execution, if they can reach an approval.
     pub(super) fn bind_requesters(&self, task: &Task, client: Option<&Client>, event: &mut Event) {
         let is_lent = event.lent().is_some();

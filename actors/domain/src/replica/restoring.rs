@@ -23,7 +23,7 @@ use crate::execution::decide as execution_rules;
 use crate::execution::state::Stage;
 use crate::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
 use crate::record::Record;
-use crate::shard::{ShardRequest, ShardStep};
+use crate::shard::{Place, ShardRequest, ShardStep};
 use crate::task::decide as task_rules;
 use crate::task::definition::{Delivery, MisfirePolicy};
 use crate::task::plan::{self, Delay, Timetable, TimetableError};
@@ -89,12 +89,16 @@ impl Replica {
     /// format that this needs, unless `format_max` is older.
     pub fn suspend_api_keys(&mut self, index: u64, stamp: Stamp, format_max: u8) -> Vec<Record> {
         let tenants = BTreeSet::from_iter(self.security.api_keys.keys().map(|(tenant, _)| *tenant));
+        // The keys of a tenant in transit are suspended later, in the same format.
+        let mut places = self.residencies().values().map(|residency| &residency.place);
+        let has_transit = places.any(|place| matches!(place, Place::HandedOver(_) | Place::Arriving(_)));
+
         let mut records = Vec::new();
         let mut step = ApplyContext::new(self, index, stamp, None, &mut records);
+        if (has_transit || !tenants.is_empty()) && Capability::KeySuspensions.is_in(format_max) {
+            step.adopt_format(Capability::KeySuspensions.since());
+        }
         for tenant in tenants {
-            if Capability::KeySuspensions.is_in(format_max) {
-                step.adopt_format(Capability::KeySuspensions.since());
-            }
             step.suspend_restored_keys(tenant);
         }
         records

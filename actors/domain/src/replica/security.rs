@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Replica;
 use super::api_keys::KeyRotation;
 use super::apply::{ApplyContext, check_limit};
+use super::key_holders::KeyHolders;
 use crate::activity::Activity;
 use crate::capability::Capability;
 use crate::codec::Since;
@@ -123,20 +124,23 @@ pub struct Security {
     /// By their `sub`.
     #[serde(with = "Since::<13>")]
     disabled_users: Counted<(TenantId, Arc<str>), DisabledUser>,
-    /// The person behind each API key, by its subject. It outlives the key, as the runs that the key started do.
+    /// The person who created each API key, by its subject. It outlives the key, as the runs that the key started do.
     #[serde(with = "Since::<23>")]
-    pub(super) key_creators: Counted<(TenantId, Arc<str>), Arc<str>>,
+    key_creators: Counted<(TenantId, Arc<str>), Arc<str>>,
     /// By name.
     #[serde(with = "Since::<23>")]
     grants: Counted<(TenantId, Arc<str>), StoredGrant>,
     /// The ended dashboard sessions, by their `sub`.
     #[serde(with = "Since::<26>")]
     pub(super) sign_outs: Counted<(TenantId, Arc<str>), SignOuts>,
+    /// The holders of each API key, by its subject. They outlive the key too.
+    #[serde(with = "Since::<26>")]
+    pub(super) key_holders: Counted<(TenantId, Arc<str>), KeyHolders>,
 }
 
 account! {
     Security {
-        counted: secrets, api_keys, revoked_tokens, sign_outs, disabled_users, key_creators, grants;
+        counted: secrets, api_keys, revoked_tokens, sign_outs, disabled_users, key_creators, key_holders, grants;
         free: by_id = "an entry is small beside its key";
     }
 }
@@ -187,10 +191,8 @@ impl Security {
         of(&self.api_keys, tenant)
     }
 
-    /// The person who got the latest secret of an API key, directly or through other keys. Any other subject stands for
-    /// itself.
-    #[must_use]
-    pub fn person_behind<'a>(&'a self, tenant: TenantId, mut subject: &'a Arc<str>) -> &'a Arc<str> {
+    /// The person who created an API key, directly or through other keys. Any other subject stands for itself.
+    pub(super) fn person_behind<'a>(&'a self, tenant: TenantId, mut subject: &'a Arc<str>) -> &'a Arc<str> {
         // Keys from before format 23 name only their creator, and replaced keys can name each other.
         for _ in 0..API_KEYS_MAX {
             let Some(name) = subject.strip_prefix(API_KEY_SUBJECT) else { break };
@@ -241,6 +243,7 @@ impl Security {
         self.api_keys.retain(|(owner, _), _| *owner != tenant);
         self.by_id.retain(|_, (owner, _)| *owner != tenant);
         self.key_creators.retain(|(owner, _), _| *owner != tenant);
+        self.key_holders.retain(|(owner, _), _| *owner != tenant);
         self.grants.retain(|(owner, _), _| *owner != tenant);
     }
 
@@ -253,6 +256,7 @@ impl Security {
     pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
         self.secrets.extend(transfer.entries(&source.secrets));
         self.key_creators.extend(transfer.entries(&source.key_creators));
+        self.key_holders.extend(transfer.entries(&source.key_holders));
         self.grants.extend(transfer.entries(&source.grants));
         for (owner, stored) in transfer.entries(&source.api_keys) {
             self.by_id.entry(stored.key.id).or_insert_with(|| owner.clone());
@@ -306,6 +310,12 @@ impl Replica {
     }
 
     pub(super) fn evolve_security(&mut self, record: &Record, event: &SecurityEvent) {
+        // This comes first, because it reads the creator of an earlier key with the same name.
+        if let SecurityEvent::ApiKeyCreated { key, .. } = event
+            && self.supports(Capability::KeySuspensions)
+        {
+            self.security.hand_out_secret(&record.header, &key.name, record.header.at);
+        }
         if self.supports(Capability::KeyCreators) {
             self.note_key_creator(record, event);
         }
@@ -387,6 +397,7 @@ impl Replica {
             }
             SecurityEvent::ApiKeyRotated { .. }
             | SecurityEvent::ApiKeysSuspended { .. }
+            | SecurityEvent::ApiKeyOverlapsEnded { .. }
             | SecurityEvent::ApiKeysResumed { .. }
             | SecurityEvent::ApiKeysConfirmed { .. } => security.evolve_api_keys(record, event),
             // Audit only; no decision depends on it.
@@ -555,7 +566,7 @@ impl ApplyContext<'_> {
         self.require_api_keys(kept_keys)?;
 
         self.set_disabled(subject, true);
-        self.suspend_keys_of(subject, kept_keys);
+        self.withdraw_keys_of(self.tenant, subject, kept_keys);
         Ok(Accepted::Done)
     }
 

@@ -20,7 +20,7 @@ use super::zone::Zone;
 use crate::codec::Since;
 use crate::extension::CalendarExtension;
 use crate::footprint::footprint;
-use crate::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
+use crate::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX, DAY_NAMES_BYTES_MAX};
 use crate::timestamp::Timestamp;
 
 const DAY_SECONDS: i64 = 86_400;
@@ -73,6 +73,15 @@ pub enum Days {
     },
 }
 
+/// An entry of a calendar's days, such as `2027-12-25 (Christmas Day)`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamedDays {
+    /// The day or range.
+    pub days: Days,
+    /// Its name, which has no effect on schedules.
+    pub name: Option<String>,
+}
+
 /// A weekly or daily range of wall-clock time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {
@@ -107,6 +116,13 @@ impl Calendar {
     #[must_use]
     pub fn is_enforced(&self) -> bool {
         self.extension.is_enforced
+    }
+
+    /// Its days with their names.
+    #[must_use]
+    pub fn named_days(&self) -> Vec<NamedDays> {
+        let name = |position: u32| self.extension.day_names.get(&position).cloned();
+        (0..).zip(&self.days).map(|(position, &days)| NamedDays { days, name: name(position) }).collect()
     }
 
     /// Its recurring and then its dated windows, as text.
@@ -150,6 +166,8 @@ impl Calendar {
             }
         };
         bounded("/days", "days and ranges", self.days.len(), CALENDAR_DAYS_MAX);
+        let name_bytes = self.extension.day_names.values().map(String::len).sum();
+        bounded("/days", "bytes in the names of days", name_bytes, DAY_NAMES_BYTES_MAX);
         bounded("/windows", "windows", windows, CALENDAR_WINDOWS_MAX);
         if errors.is_empty() { Ok(()) } else { Err(ScheduleError { faults: errors }) }
     }

@@ -238,6 +238,13 @@ impl ProcessAction {
         self.directory.as_deref().filter(|path| !path.starts_with(['/', '~']))
     }
 
+    /// Whether a reference begins its `directory`, which is then below its workspace, or absolute if it has none.
+    #[must_use]
+    pub fn has_chosen_root(&self) -> bool {
+        let first = self.directory.as_deref().and_then(|path| crate::braces::find(path).next());
+        first.is_some_and(|found| found.range.start == 0)
+    }
+
     /// The program that its host starts, and must allow. The interpreter of a script with a `path` may be any file that
     /// the task has put there, so a shell looks it up.
     #[doc(hidden)]
@@ -310,6 +317,8 @@ impl ContainerAction {
             ("limits.cpu_time", self.limits.cpu_time.is_some()),
             ("limits.cpus", self.extension.millicpus.is_some()),
             ("path", !self.extension.path.is_empty()),
+            // The log of a Pod mixes both streams.
+            ("result", self.extension.has_stdout_result),
             ("limits.open_files", self.limits.open_files.is_some()),
             ("limits.processes", self.limits.processes.is_some()),
         ];

@@ -59,7 +59,7 @@ pub struct Rules {
     pub listens: Option<Arc<Listening>>,
     /// The resources that an execution uses while it runs, if any.
     pub claims: Option<Arc<Claims>>,
-    /// Its dependencies; `None` unless that is its trigger.
+    /// Its dependencies; `None` unless that is its trigger, or a part of it.
     pub after: Option<Arc<After>>,
     /// The number of lost attempts that ends an execution; `None` for [`Definition::MAX_LOSSES`].
     #[serde(with = "Since::<16>")]
@@ -103,16 +103,20 @@ pub struct After {
     pub tasks: Vec<TaskId>,
     /// The condition on their outcomes.
     pub condition: AfterCondition,
+    /// Whether it is in a list of triggers. It then acts like an event: the task begins runs of its own, which are no occurrences.
+    #[serde(with = "Since::<26>")]
+    pub is_listed: bool,
 }
 
 impl After {
     /// The dependencies of a trigger, if it has any.
     fn of(trigger: &Trigger) -> Option<Self> {
-        let Trigger::After { tasks, condition } = trigger else { return None };
+        let part = trigger.parts().iter().find(|part| matches!(part, Trigger::After { .. }));
+        let Some(Trigger::After { tasks, condition }) = part else { return None };
         let mut tasks = tasks.clone();
         tasks.sort_unstable();
         tasks.dedup();
-        Some(Self { tasks, condition: *condition })
+        Some(Self { tasks, condition: *condition, is_listed: matches!(trigger, Trigger::Schedules { .. }) })
     }
 }
 
@@ -298,6 +302,12 @@ impl Rules {
             has_title: definition.title.is_some(),
             calls,
         }
+    }
+
+    /// Its dependencies, if they give it its occurrences. Those [in a list](After::is_listed) do not.
+    #[must_use]
+    pub fn chained(&self) -> Option<&After> {
+        self.after.as_deref().filter(|after| !after.is_listed)
     }
 
     /// Whether only one host may run its attempts, however long it is silent. A run gives up on the host of its workspace.

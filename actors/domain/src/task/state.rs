@@ -137,7 +137,7 @@ impl Task {
     /// when it reaches `max_runs`. A pause takes effect again if an update gives the task new instants.
     #[must_use]
     pub fn phase(&self) -> Phase {
-        let scheduled = self.rules.timing != Timing::Unscheduled && self.rules.listens.is_none();
+        let scheduled = self.rules.timing != Timing::Unscheduled && !self.has_causes();
         let over = scheduled && self.next.is_none() && self.next_moved().is_none();
         if over || self.is_exhausted() {
             Phase::Finished
@@ -150,8 +150,11 @@ impl Task {
 
     /// Whether it is triggered by events or other tasks and has reached `max_runs`.
     fn is_exhausted(&self) -> bool {
-        let caused = self.rules.listens.is_some() || self.rules.after.is_some();
-        caused && self.rules.max_runs.is_some_and(|most| self.runs >= most)
+        self.has_causes() && self.rules.max_runs.is_some_and(|most| self.runs >= most)
+    }
+
+    fn has_causes(&self) -> bool {
+        self.rules.listens.is_some() || self.rules.after.is_some()
     }
 
     /// The lent window, if it covers an instant.

@@ -332,7 +332,8 @@ impl Step {
                 let (None | Some(CallAuthor { subject: _, roles: _, groups: _ })) = author.as_deref();
                 fields.entries("call/parameters", Class(Content::Json, References::Recorded), parameters);
             }
-            StepWork::Approval(Approval { role: _, not_requester: _, expires: _ }) => {}
+            // Its parameters are public, like those of a task.
+            StepWork::Approval(Approval { role: _, not_requester: _, expires: _, parameters: _ }) => {}
         }
     }
 }
@@ -412,7 +413,7 @@ fn visit_process(process: &mut ProcessAction, fields: &mut Fields<'_>) {
     fields.optional("stdin", INPUT, stdin);
     fields.variables(env, extension);
     fields.optional("user", NAME, user);
-    fields.optional("directory", NAME, directory);
+    fields.optional("directory", Class(Content::Public, References::Values), directory);
     fields.items("artifacts", NAME, artifacts);
     fields.optional("junit", NAME, junit);
     extension.change(|extension| visit_extension(extension, fields));
@@ -472,6 +473,7 @@ fn visit_extension(extension: &mut ActionExtension, fields: &mut Fields<'_>) {
         millicpus: _,
         secrets_in_artifacts,
         credentials: _,
+        has_stdout_result: _,
     } = extension;
     fields.items("path", NAME, path);
     fields.items("secrets_in_artifacts", NAME, secrets_in_artifacts);
@@ -509,12 +511,4 @@ impl Workspace {
         fields.optional("ref", Class(Content::Public, References::Recorded), reference);
         fields.optional("token", INPUT, token);
     }
-}
-
-/// The user and the host in the HTTP URL of a repository. Git's hosts accept a token as the user, so it is a credential.
-#[must_use]
-pub fn repository_user(url: &str) -> Option<(&str, &str)> {
-    let rest = url.strip_prefix("https://").or(url.strip_prefix("http://"))?;
-    let (user, host) = rest.split('/').next()?.rsplit_once('@')?;
-    Some((user, host.split(':').next()?)).filter(|_| !user.is_empty())
 }

@@ -74,7 +74,7 @@ pub enum Trigger {
     },
     /// At the instants of several schedules. An instant that they share is due once.
     Schedules {
-        /// Triggers of the types `cron`, `rrule` and `interval`, and from format 24 `event`.
+        /// Triggers of the types `cron`, `rrule` and `interval`, from format 24 `event`, and from format 26 one `after`.
         schedules: Vec<Trigger>,
         /// The format version that added this trigger.
         since: Since<23>,
@@ -103,6 +103,15 @@ impl Trigger {
     #[must_use]
     pub fn event(&self) -> Option<&Self> {
         self.parts().iter().find(|part| matches!(part, Self::Event { .. }))
+    }
+
+    /// The tasks after which it runs, also if that is a part of a list.
+    #[must_use]
+    pub fn awaited(&self) -> &[TaskId] {
+        match self.parts().iter().find(|part| matches!(part, Self::After { .. })) {
+            Some(Self::After { tasks, .. }) => tasks,
+            _ => &[],
+        }
     }
 
     /// The first of its parts that has a time zone, which also applies to its calendars and its deadline.

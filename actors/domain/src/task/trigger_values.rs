@@ -36,7 +36,7 @@ impl Definition {
 
     /// The values of an event, by its position among the events.
     pub(crate) fn values_of_event(&self, position: usize) -> Option<Sealed> {
-        self.triggers().filter(|(part, _)| !part.has_schedule()).nth(position)?.1.parameters.clone()
+        self.triggers().filter(|(part, _)| part.event().is_some()).nth(position)?.1.parameters.clone()
     }
 
     /// Whether one of its schedules gives values.

@@ -12,6 +12,7 @@ use crate::identifier::TaskId;
 use crate::sparse_box::SparseBox;
 use crate::task::action::Action;
 use crate::task::definition::Retry;
+use crate::task::parameters::Parameter;
 use crate::task::retry_on::RetryOn;
 use crate::timestamp::Span;
 use crate::words::words;
@@ -164,7 +165,7 @@ impl Call {
     }
 }
 
-/// Who may approve a step, and for how long.
+/// Who may approve a step, for how long, and with which values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approval {
     /// The least role of the approver. The service checks it, because roles are not replicated.
@@ -173,6 +174,9 @@ pub struct Approval {
     pub not_requester: bool,
     /// The step times out if nobody has decided after this long.
     pub expires: Option<Span>,
+    /// The values that the approver gives. None is secret or a file, or has a `from`.
+    #[serde(with = "Since::<26>")]
+    pub parameters: BTreeMap<String, Parameter>,
 }
 
 /// Which outcomes of its needs make a step run. A step is decided when all of them have ended.

@@ -47,6 +47,9 @@ pub struct ApprovalDecision {
     /// A digest of the artifacts of the step's ancestors. The state does not hold them, so the proposer
     /// computes it from the read models.
     pub artifacts: Hash,
+    /// Values for the approval's parameters, as a JSON object. The proposer has validated them.
+    #[serde(with = "Since::<26>")]
+    pub parameters: Option<Sealed>,
 }
 
 /// Digests of what a person approved or rejected.
@@ -183,6 +186,9 @@ pub enum WorkflowEvent {
         comment: Option<Arc<str>>,
         /// What was decided on.
         subject: Box<ApprovalSubject>,
+        /// The values of the approval's parameters, with their defaults, if it has any and was granted.
+        #[serde(with = "Since::<26>")]
+        parameters: Option<Sealed>,
     },
     /// The record's actor retried a run. The next event reopens its execution.
     WorkflowResumed {
@@ -246,7 +252,7 @@ pub enum WorkflowRejection {
     NoApproval,
     /// The approver is a requester of the run.
     #[error(
-        "a user who requested the run may not approve this step (not_requester); an API key counts as its creator"
+        "a user who requested the run may not approve this step (not_requester); an API key counts as the people who have created or rotated it"
     )]
     OwnRequest,
     /// A step cannot be reopened on its own.

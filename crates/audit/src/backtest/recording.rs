@@ -44,6 +44,8 @@ pub(super) struct Work {
     pub(super) cancelled_after: Option<Span>,
     /// How long its approval took, and whether that was granted.
     pub(super) decision: Option<(Span, bool)>,
+    /// The values that its approver gave.
+    pub(super) approved_values: Option<Sealed>,
 }
 
 /// How often a task or step has run out of time.
@@ -348,7 +350,8 @@ impl Recording {
             Event::TaskRequeued { cause: RequeueCause::NotStarted { .. }, .. } => {
                 return open.started_at = None;
             }
-            Event::Workflow(WorkflowEvent::ApprovalDecided { is_granted, .. }, _) => {
+            Event::Workflow(WorkflowEvent::ApprovalDecided { is_granted, parameters, .. }, _) => {
+                open.work.approved_values.clone_from(parameters);
                 open.work.decision = Some((at.since(open.opened_at), *is_granted));
                 return;
             }

@@ -172,6 +172,7 @@ impl World {
                     is_granted: self.draw(&key, 4) > 0,
                     comment: None,
                     artifacts: Hash::default(),
+                    parameters: None,
                 };
                 self.plan(
                     self.draw(&key, 9_000_000),

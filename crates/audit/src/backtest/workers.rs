@@ -16,6 +16,7 @@ use escapement_domain::record::{Hash, Record};
 use escapement_domain::replica::Replica;
 use escapement_domain::response::Accepted;
 use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::{ApprovalDecision, WorkflowRequest};
 
@@ -29,7 +30,7 @@ const POLL: Span = Span::seconds(30);
 enum Action {
     End(u64, AttemptOutcome),
     Cancel,
-    Decide(bool),
+    Decide(bool, Option<Sealed>),
 }
 
 #[derive(Debug)]
@@ -139,7 +140,8 @@ impl<'a> Workers<'a> {
         if matches!(open.rules.requirement, Requirement::Approval { .. }) {
             self.unknown.extend(work.is_none().then_some(open.task));
             if let Some((after, is_granted)) = work.map_or(Some((self.assumed, true)), |work| work.decision) {
-                self.plan(now.plus(after), open.id, Action::Decide(is_granted));
+                let values = work.and_then(|work| work.approved_values.clone());
+                self.plan(now.plus(after), open.id, Action::Decide(is_granted, values));
             }
         }
         if let Requirement::Queue(name) = &open.rules.requirement {
@@ -274,9 +276,14 @@ impl<'a> Workers<'a> {
             let Some(open) = cluster.leader.replica().execution(execution) else { continue };
             let _ = match action {
                 Action::Cancel => cluster.submit(Request::CancelExecution { execution }),
-                Action::Decide(is_granted) => {
-                    let decision =
-                        ApprovalDecision { execution, is_granted, comment: None, artifacts: Hash::default() };
+                Action::Decide(is_granted, parameters) => {
+                    let decision = ApprovalDecision {
+                        execution,
+                        is_granted,
+                        comment: None,
+                        artifacts: Hash::default(),
+                        parameters,
+                    };
                     cluster.request(
                         None,
                         "approver",

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use clap::Subcommand;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
-use escapement_client::screen::{Screen, note, or_dash};
+use escapement_client::screen::{Screen, byte_size, note, or_dash};
 use escapement_client::table::Table;
 use escapement_client::zone::Zone;
 use escapement_responses::limits::quota::Quota;
@@ -86,7 +86,7 @@ fn table(tenants: &[Tenant], _: Zone) -> String {
             or_dash(&load.map(|load| load.timers)),
             or_dash(&load.map(|load| load.open_executions)),
             or_dash(&load.and_then(|load| load.fires_per_hour)),
-            or_dash(&load.map(|load| load.stored_bytes)),
+            or_dash(&load.map(|load| byte_size(load.stored_bytes))),
             or_dash(&Some(tenant.copies_on.join(",")).filter(|shards| !shards.is_empty())),
         ]);
     }

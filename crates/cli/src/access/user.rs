@@ -16,7 +16,7 @@ const DISABLE_EXAMPLES: &str = "Examples:
   escapement user disable ada
   escapement user disable ada --keep-key ci
 
-The API keys that the user has created or rotated are suspended, and so are the keys that those have created. The tasks of these keys go on.
+An API key is suspended if the user has got its current secret, by creating or rotating it, also through other keys. Its tasks go on. Earlier secrets that the user has got end at once.
 
 It lists the tasks that stop. To keep them running, give them another owner with `escapement user transfer`.
 
@@ -74,10 +74,12 @@ impl UserCommand {
                     body["keep_keys"] = json!(kept_keys);
                 }
                 let request = Request::post(["api", "disabled-users"]).with_fresh_key()?;
+                // Only a note depends on this, and `note_keys` reports if keys cannot be listed.
+                let before = all_keys(client).await.unwrap_or_default();
                 client.execute(&request.body(body.to_string())).await?;
                 note(&format!("disabled {subject}"));
                 note_stopped_tasks(&subject, client).await;
-                note_keys(&subject, &kept_keys, client).await;
+                note_keys(&subject, &kept_keys, &before, client).await;
                 Ok(())
             }
             Self::Transfer { subject, to, tasks } => transfer(&subject, to, &tasks, client).await,
@@ -117,11 +119,21 @@ pub(super) async fn note_stopped_tasks(owner: &str, client: &Client) {
     }
 }
 
-async fn note_keys(subject: &str, kept: &[String], client: &Client) {
-    let keys: Vec<ApiKey> = match client.fetch_all(&Request::get(["api", "api-keys"])).await {
+async fn all_keys(client: &Client) -> Result<Vec<ApiKey>, Failure> {
+    client.fetch_all(&Request::get(["api", "api-keys"])).await
+}
+
+async fn note_keys(subject: &str, kept: &[String], before: &[ApiKey], client: &Client) {
+    let keys = match all_keys(client).await {
         Ok(keys) => keys,
         Err(failure) => return note(&format!("cannot list the API keys of {subject}: {failure}")),
     };
+
+    for key in &keys {
+        if before.iter().any(|old| old.name == key.name && old.overlap_until != key.overlap_until) {
+            note(&format!("ended the earlier secret that {subject} had of the API key {}", key.name));
+        }
+    }
 
     let (suspended, mut others): (Vec<_>, Vec<_>) =
         keys.into_iter().partition(|key| key.suspended_with.iter().any(|user| user == subject));
@@ -160,18 +172,22 @@ pub(super) async fn transfer(
 
     // One task that the new owner may not have must not keep the others stopped.
     let body = WantedOwner { owner: to };
-    let mut last_failure = None;
+    let mut failures = Vec::new();
     for task in &tasks {
         let request = Request::put(["api", "scheduled-tasks", &task.id, "owner"]).json(&body)?;
         match client.execute(&request).await {
             Ok(_) => note(&format!("gave {} to {}", visible(&task.name), body.owner)),
-            Err(failure) => {
-                note(&format!("cannot transfer {}: {failure}", visible(&task.name)));
-                last_failure = Some(failure);
-            }
+            Err(failure) => failures.push((visible(&task.name), failure)),
         }
     }
-    last_failure.map_or(Ok(()), Err)
+
+    // The last failure is the command's own, and is printed when it exits.
+    let Some((last_name, last_failure)) = failures.pop() else { return Ok(()) };
+    for (name, failure) in failures {
+        note(&format!("cannot transfer {name}: {failure}"));
+    }
+    note(&format!("cannot transfer {last_name}:"));
+    Err(last_failure)
 }
 
 fn table(users: &[DisabledUser], zone: Zone) -> String {

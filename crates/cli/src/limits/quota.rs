@@ -5,7 +5,7 @@ use std::fmt::Display;
 use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
-use escapement_client::screen::{Screen, note, or_dash};
+use escapement_client::screen::{Screen, byte_size, note, or_dash};
 use escapement_client::table::Table;
 use escapement_client::zone::Zone;
 use escapement_responses::limits::quota::Quota;
@@ -101,7 +101,7 @@ fn table(quotas: &[Quota], _: Zone) -> String {
             usage(used.tasks, bounds.tasks),
             usage(or_dash(&used.fires_this_minute), bounds.fires_per_minute),
             usage(used.open_executions, bounds.open_executions),
-            usage(used.stored_bytes, bounds.stored_bytes),
+            usage(byte_size(used.stored_bytes), bounds.stored_bytes.map(byte_size)),
         ]);
     }
     table.to_string()
@@ -120,12 +120,12 @@ mod tests {
 
     #[test]
     fn a_list_shows_usage_against_limits() {
-        let used = json!({ "tasks": 12, "fires_this_minute": 3, "open_executions": 0, "stored_bytes": 4096 });
+        let used = json!({ "tasks": 12, "fires_this_minute": 3, "open_executions": 0, "stored_bytes": 4700 });
         let acme = json!({ "tenant": "acme", "tasks": 100, "fires_per_minute": 60, "open_executions": null,
-                           "stored_bytes": null, "used": used });
+                           "stored_bytes": 10_485_760, "used": used });
         let expected = "\
-TENANT      TASKS  FIRES/MINUTE  OPEN EXECUTIONS  STORED BYTES
-acme    12 of 100       3 of 60                0          4096
+TENANT      TASKS  FIRES/MINUTE  OPEN EXECUTIONS       STORED BYTES
+acme    12 of 100       3 of 60                0  4.5 KiB of 10 MiB
 ";
         assert_eq!(table(&[read(acme)], Zone(Tz::UTC)), expected);
         assert!(table(&[], Zone(Tz::UTC)).contains("escapement quota put"));

@@ -20,7 +20,7 @@ const PUT_EXAMPLES: &str = "Examples:
 
 A calendar covers days, ranges of days, and weekly, daily or dated windows:
   { \"description\": \"public holidays\", \"mode\": \"exclude\", \"timezone\": \"Europe/Berlin\",
-    \"days\": [\"2026-12-25\", \"2026-12-24/2027-01-01\", \"05-01\"],
+    \"days\": [\"2026-12-25\", \"2026-12-24/2027-01-01\", \"05-01 (May Day)\"],
     \"windows\": [\"Sat 22:00-Sun 04:00 Europe/Paris\", \"22:00-04:00\", \"2027-11-25T18:00/2027-11-30T06:00\"] }
 
 Tasks do not run at the covered times; with \"mode\": \"only\", they run only then. Without a timezone, days and windows use each task's time zone. A task lists its calendars: \"calendars\": [\"de-holidays\"]. An existing calendar with this name is replaced, and its tasks are rescheduled immediately.

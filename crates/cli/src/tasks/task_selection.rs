@@ -142,7 +142,9 @@ impl TaskOperation {
     /// and a step of a chain would otherwise run twice.
     fn applies_to(&self, listed: &TaskWithHold<Task>, labelled: &BTreeSet<String>) -> bool {
         let task = &listed.task;
-        let predecessors = &task.definition.trigger.tasks;
+        let trigger = &task.definition.trigger;
+        let listed_after = trigger.schedules.iter().find(|part| !part.tasks.is_empty());
+        let predecessors = &listed_after.unwrap_or(trigger).tasks;
         match self {
             Self::Pause { holds, .. } => {
                 task.definition.state == "active" || *holds && task.definition.state == "paused"

@@ -37,7 +37,9 @@ impl Names {
     pub(crate) async fn look_up(tasks: &[Task], client: &Client) -> Result<Self, Failure> {
         let entry = |task: &Task| (task.id.clone(), task.definition.name.clone());
         let mut names: BTreeMap<String, String> = tasks.iter().map(entry).collect();
-        let predecessors = tasks.iter().flat_map(|task| &task.definition.trigger.tasks).map(String::as_str);
+        let triggers = tasks.iter().map(|task| &task.definition.trigger);
+        let parts = triggers.flat_map(|trigger| trigger.schedules.iter().chain([trigger]));
+        let predecessors = parts.flat_map(|part| &part.tasks).map(String::as_str);
         let steps = tasks.iter().flat_map(|task| steps_of(&task.definition.action));
         let called = steps.filter_map(|(_, step)| written::task_of_step(step));
         let missing: BTreeSet<&str> =

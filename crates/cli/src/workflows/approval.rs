@@ -14,6 +14,7 @@ use escapement_client::terminal::escaped;
 use escapement_client::zone::Zone;
 use escapement_domain::approval::{CoveredArtifact, artifacts_digest};
 use escapement_domain::identifier::ExecutionId;
+use escapement_domain::json::{Json, quoted};
 use escapement_domain::record::Hash;
 use escapement_domain::test_history::RESULTS_PATH;
 use escapement_responses::List;
@@ -29,6 +30,7 @@ use crate::arguments::listing::ListOptions;
 use crate::executions::changed_task::note_later_run;
 use crate::executions::execution_ref::{ExecutionRef, execution_instead_of_task};
 use crate::tasks::task_ref::{TaskRef, find_any};
+use crate::tasks::task_run::{by_name, parse_assignment, typed_values};
 use crate::test_results::summary;
 
 /// The oldest approvals that `status` examines, with a request each.
@@ -40,6 +42,7 @@ const EXAMPLES: &str = "Examples:
 
 const APPROVE_EXAMPLES: &str = "Examples:
   escapement approve release --comment 'change 4711'
+  escapement approve release --param version=1.4.0      a value that the approval asks for
   escapement approve ID --digest DIGEST      only if it is what `approval show` displayed
 
 The command displays the approval and sends its digest with the decision. In a terminal it first asks for confirmation, unless --yes or --digest is given.";
@@ -84,6 +87,9 @@ pub(crate) struct ApprovalName {
 pub(crate) struct ApproveCommand {
     #[command(flatten)]
     decision: Decision,
+    /// A value for a parameter that the approval asks for; can be repeated
+    #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_assignment)]
+    parameters: Vec<(String, String)>,
 }
 
 /// Reject a step of a workflow, so that its run fails
@@ -237,25 +243,37 @@ impl ApprovalCommand {
 
 impl ApproveCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        self.decision.send("approve", client, screen).await
+        self.decision.send("approve", &by_name(&self.parameters)?, client, screen).await
     }
 }
 
 impl RejectCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        self.decision.send("reject", client, screen).await
+        self.decision.send("reject", &BTreeMap::new(), client, screen).await
     }
 }
 
 impl Decision {
-    async fn send(self, verb: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+    async fn send(
+        self,
+        verb: &str,
+        given: &BTreeMap<&str, &str>,
+        client: &Client,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Failure> {
         let id = self.name.find(client).await?;
         let digest = match self.digest {
             Some(digest) => digest.to_string(),
             None => self.review(&id, verb, client, screen.zone).await?,
         };
-        let body = json!({ "comment": self.comment, "digest": digest });
-        let request = Request::post(["api", "executions", &id, verb]).idempotent().json(&body)?;
+        let comment = self.comment.as_deref().map_or_else(|| "null".to_owned(), quoted);
+        let mut body =
+            BTreeMap::from([("comment".into(), Json::Plain(comment)), ("digest".into(), Json::Text(digest))]);
+        if !given.is_empty() {
+            body.insert("parameters".into(), typed_values(&value_schemas(&id, client).await?, given));
+        }
+        let request =
+            Request::post(["api", "executions", &id, verb]).idempotent().body(Json::Object(body).to_string());
         let response = client.execute(&request).await?;
         // A review has shown it already.
         if self.digest.is_some() {
@@ -263,7 +281,10 @@ impl Decision {
         }
         screen.response(&response, |decided: &ApprovalDecision, _| {
             let ApprovalDecision { decision, approver, audit_seq, .. } = decided;
-            format!("{id} was {decision} by {approver}; an auditor proves it with `escapement audit prove {audit_seq}`\n")
+            let values = given_values(decided).into_iter().map(|(name, value)| format!("{name} = {value}"));
+            let values = visible(&values.collect::<Vec<_>>().join(", "));
+            let with = if values.is_empty() { values } else { format!(" with {values}") };
+            format!("{id} was {decision} by {approver}{with}; an auditor proves it with `escapement audit prove {audit_seq}`\n")
         })
     }
 
@@ -292,6 +313,39 @@ impl Decision {
         }
         Ok(approval.digest)
     }
+}
+
+/// The schemas of an approval's parameters.
+pub(crate) fn asked_schemas(approval: &Approval) -> BTreeMap<String, Value> {
+    let parsed = |schema: &RawValue| serde_json::from_str(schema.get()).unwrap_or_default();
+    approval.asks_for.iter().map(|(name, schema)| (name.clone(), parsed(schema))).collect()
+}
+
+/// One line about a parameter that an approval asks for.
+pub(crate) fn asked_line(name: &str, schema: &Value) -> String {
+    let choices =
+        schema["enum"].as_array().map(|all| Vec::from_iter(all.iter().map(Value::to_string)).join(" or "));
+    let allowed = choices.or_else(|| schema["type"].as_str().map(str::to_owned));
+    let default = schema.get("default").map_or_else(|| "required".into(), |value| format!("default {value}"));
+    let description = schema["description"].as_str().map(|text| format!(": {text}")).unwrap_or_default();
+    format!("{name} ({}{default}){description}", allowed.map(|it| it + ", ").unwrap_or_default())
+}
+
+/// The schemas that give `--param` its types. After the decision, the recorded values do, so that it can be repeated.
+async fn value_schemas(id: &str, client: &Client) -> Result<BTreeMap<String, Value>, Failure> {
+    match client.fetch::<Approval>(&Request::get(["api", "approvals", id])).await {
+        Ok(approval) => Ok(asked_schemas(&approval)),
+        Err(Failure::Refused(problem)) if problem.status == 409 => {
+            let execution: Value = client.fetch(&Request::get(["api", "executions", id])).await?;
+            let recorded = execution["result"]["parameters"].as_object().into_iter().flatten();
+            Ok(recorded.map(|(name, value)| (name.clone(), json!({ "default": value }))).collect())
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+fn given_values(decided: &ApprovalDecision) -> BTreeMap<String, &RawValue> {
+    decided.parameters.as_ref().and_then(|values| serde_json::from_str(values.get()).ok()).unwrap_or_default()
 }
 
 /// Says that the run would not go on at once.
@@ -385,6 +439,9 @@ fn decision_sheet(decided: &ApprovalDecision, execution: &Value, hosts: &str, zo
         sheet.line("parameter", format!("{name} = {value}"));
     }
     sheet.line("decision", format!("{} by {}", decided.decision, decided.approver));
+    for (name, value) in given_values(decided) {
+        sheet.line("with", format!("{name} = {value}"));
+    }
     sheet.line("decided", exact_time(&decided.decided_at, zone));
     sheet.line("comment", decided.comment.clone().unwrap_or_default());
     sheet.line("digest", &decided.digest);
@@ -453,6 +510,9 @@ fn sheet(approval: &Approval, tests: &str, hosts: &str, zone: Zone) -> String {
     );
     for (name, value) in parameters(approval) {
         sheet.line("parameter", format!("{name} = {value}"));
+    }
+    for (name, schema) in asked_schemas(approval) {
+        sheet.line("asks for", asked_line(&name, &schema));
     }
     sheet.line("tests", tests);
     sheet.line("digest", &approval.digest);

@@ -26,6 +26,7 @@ AgentUndrained: undrained the agent `{agent}`
 AlertDeleted: deleted the alert rule `{alert}`
 AlertPut: saved the alert rule `{alert}`
 ApiKeyCreated: created the API key `{api_key}`[ with the roles {roles}]
+ApiKeyOverlapsEnded: ended the earlier secrets that {subject} had of the API keys {api_keys}
 ApiKeyRevoked: revoked the API key `{api_key}`
 ApiKeyRotated: gave the API key `{api_key}` a new secret
 ApiKeysConfirmed: confirmed the API keys {api_keys}

@@ -45,6 +45,7 @@ fn icon_of(kind: ProblemKind) -> StatusIcon {
         ProblemKind::Host | ProblemKind::Shard => ("no", "no", "Unavailable"),
         ProblemKind::Unreachable => ("no", "no", "Out of contact"),
         ProblemKind::Memory => ("late", "hold", "High memory"),
+        ProblemKind::Suspended => ("pause", "no", "Suspended"),
         ProblemKind::Declined => ("again", "hold", "Handed back"),
         ProblemKind::Blocked => ("pause", "no", "Cannot run"),
         ProblemKind::Overdue => ("late", "no", "Overdue"),
@@ -65,6 +66,9 @@ fn subject_link(visitor: &Visitor, problem: &Problem) -> Option<(&'static str, S
             ("Show the host", format!("/hosts/{name}"), Permission::ReadAgents)
         }
         ProblemKind::Host | ProblemKind::Shard => ("Show the cluster", "/cluster".into(), Permission::Read),
+        ProblemKind::Suspended => {
+            ("Show the API keys", "/settings/api-keys".into(), Permission::ManageTokens)
+        }
         ProblemKind::Alert => ("Show the alert", format!("/alerts?rule={name}"), Permission::Read),
         ProblemKind::Destination => {
             ("Show the failing destinations", "/notifications#failing".into(), Permission::Read)

@@ -34,7 +34,7 @@ impl Setting for Calendars {
             Field::new(Select, "mode", "Tasks run")
                 .choices([("exclude", "Except at these times"), ("only", "Only at these times")]),
             Field::new(Lines, "days", "Days")
-                .hint("One per line: `2026-12-25`, `2026-12-24/2027-01-01`, or `12-25` for every year."),
+                .hint("One per line: `2026-12-25`, `2026-12-24/2027-01-01`, or `12-25` for every year. A name in parentheses may follow."),
             Field::new(Lines, "windows", "Time windows")
                 .hint("One per line: `22:00-04:00` for every day, `Sat 22:00-Sun 04:00`, or `2027-11-25T18:00/2027-11-30T06:00`."),
             Field::new(Text, "timezone", "Time zone of the calendar")

@@ -159,6 +159,7 @@ const ACTION: &[Label] = &[
     label("wait.within", "Fails after", "Required with a task or an event"),
     label("approval.role", "Approver's role", "Default: anyone who may operate the task"),
     label("approval.expires", "Expires after", "Default: never"),
+    label("approval.parameters", "Values to ask for", "One schema each, such as `version: {type: string}`"),
     label("approval.not_requester", "The requester may not approve", ""),
 ];
 
@@ -172,7 +173,12 @@ const ACTION_OPTIONS: &[Label] = &[
     label("action.interpreter", "Interpreter of the script", "Such as `python3`; one argument per line")
         .of("script container"),
     label("action.path", "First in the PATH", "One directory per line, such as `.venv/bin`"),
-    label("action.directory", "Working directory", "Default: a temporary one"),
+    label(
+        "action.directory",
+        "Working directory",
+        "Default: a temporary one; can have `{{parameters.NAME}}`",
+    ),
+    label("action.result", "Result", "With `stdout`, its standard output is its result"),
     label("action.user", "Run as user", ""),
     label("action.stdin", "Standard input", "").with(Script),
     label("action.artifacts", "Artifacts", "Files to keep, one glob pattern per line"),
@@ -210,7 +216,7 @@ const TRIGGER: &[Label] = &[
     label(
         "trigger.schedules",
         "Schedules and events",
-        "One per line: `- {type: cron, expression: \"0 8 * * 1-5\"}`",
+        "One per line: `- {type: cron, expression: \"0 8 * * 1-5\"}`, or `- {type: after, tasks: [NAME]}`",
     ),
     label("trigger.name", "Event name", "Such as `order.paid`"),
     label("trigger.filter", "Payload filter", "YAML, such as `/branch: main`"),

@@ -220,3 +220,16 @@ fn an_edit_keeps_the_line_breaks_of_a_field_that_usually_has_one_line() {
     let edited = edit(task.navigate("open:a"), &[("step.wait.expression", "a // b\r\n&& d")]);
     assert_eq!(edited.document["steps"]["a"]["wait"]["expression"], "a // b\n&& d");
 }
+
+#[test]
+fn a_result_an_interpreter_of_the_task_and_a_listed_after_survive_the_form() {
+    let schedules = json!([{ "type": "event", "name": "push" }, { "type": "after", "tasks": ["7"] }]);
+    let step = json!({ "script": "print(1)", "result": "stdout", "directory": "/srv/{{parameters.a}}" });
+    let task = json!({ "trigger": schedules, "interpreter": "python3", "steps": { "a": step } });
+    let edited = edit(draft(task).navigate("open:a"), &[("step.description", "z")]).document;
+
+    assert_eq!(edited["trigger"]["schedules"], schedules);
+    let action = &edited["steps"]["a"]["action"];
+    assert_eq!([&action["result"], &action["directory"]], [&step["result"], &step["directory"]]);
+    assert_eq!(action["interpreter"], json!(["python3"]));
+}

@@ -162,9 +162,11 @@ pub(super) fn explain(run: &Run<'_>, row: &ExecutionRow) -> String {
         || run.visitor.call.service.execution_service().standing(&run.visitor.caller, row.id)?.waiting_for;
     let waited = row.fired_at.zip(row.started_at).map(|(fired, started)| started.since(fired));
     let text = match (decision, &row.progress) {
-        (Some(RecordedDecision { approver, decision, decided_at, comment, .. }), _) => {
+        (Some(RecordedDecision { approver, decision, decided_at, comment, parameters, .. }), _) => {
+            let values =
+                parameters.map(|it| format!(" with {}", crate::paging::excerpt(it.get().to_owned())));
             let comment = comment.map(|comment| format!(": “{comment}”")).unwrap_or_default();
-            format!("{approver} {decision} it on {decided_at}{comment}")
+            format!("{approver} {decision} it on {decided_at}{}{comment}", values.unwrap_or_default())
         }
         _ if row.is_unreachable() => host_reason(row).unwrap_or_default(),
         (_, Some(progress)) if row.status == Status::Running => {

@@ -3,9 +3,11 @@
 //!
 //! Invariant: the text of a script is never changed by a variable.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_formats::json::{escaped, shown, suggestion};
+use escapement_formats::text::decode;
 use serde_json::{Map, Value};
 
 use super::origin::{Origin, SourceFile};
@@ -269,20 +271,34 @@ impl Expansion<'_> {
                 items.push(item);
                 continue;
             };
-            match self.file(
-                fields,
-                &pointer,
-                "`days` takes days, or {file: PATH} of an iCalendar file",
-                CALENDAR_FILE_MIB_MAX,
-            ) {
-                Ok((path, text)) => match icalendar::days(&text, self.environment.today) {
-                    Ok(days) => read.extend(days.into_iter().map(Value::from)),
-                    Err(detail) => self.fail(&pointer, Some(format!("{path}: {detail}"))),
-                },
+            match self.calendar_file(fields, &pointer) {
+                Ok(entries) => read.extend(entries),
                 Err((place, text)) => self.fail(&place, text),
             }
         }
-        items.append(&mut read);
+        items.extend(icalendar::texts(&read).into_iter().map(Value::from));
+    }
+
+    fn calendar_file(
+        &mut self,
+        fields: &Map<String, Value>,
+        pointer: &str,
+    ) -> Result<BTreeSet<icalendar::Entry>, (String, Option<String>)> {
+        let mut options = icalendar::Options::default();
+        for (key, mut value) in fields.clone().into_iter().filter(|(key, _)| key != "file") {
+            let place = format!("{pointer}/{}", escaped(&key));
+            let unresolved = self.unresolved.len();
+            self.expand(&mut value, &place);
+            if self.unresolved.len() > unresolved {
+                return Err((place, None));
+            }
+            set_calendar_option(&mut options, &key, &value).map_err(|text| (place, Some(text)))?;
+        }
+
+        let usage = "`days` takes days, or {file: PATH} of an iCalendar file";
+        let (path, bytes) = self.file_bytes(fields, pointer, usage, CALENDAR_FILE_MIB_MAX)?;
+        icalendar::read(&bytes, &options, self.environment.today)
+            .map_err(|detail| (pointer.to_owned(), Some(format!("{path}: {detail}"))))
     }
 
     /// Reads `{file: PATH}`, and returns the path and the text. An error has its pointer. `usage` says what the field takes.
@@ -294,10 +310,25 @@ impl Expansion<'_> {
         mib_max: u64,
     ) -> Result<(String, String), (String, Option<String>)> {
         if let Some(key) = fields.keys().find(|key| *key != "file") {
-            let owner = if pointer.ends_with("/script") { "`script`" } else { "this entry" };
-            let text = format!("`{}` is not a field of {owner}; {}", shown(key), suggestion(key, &["file"]));
+            let text = format!("`{}` is not a field of `script`; {}", shown(key), suggestion(key, &["file"]));
             return Err((format!("{pointer}/{}", escaped(key)), Some(text)));
         }
+        let (name, bytes) = self.file_bytes(fields, pointer, usage, mib_max)?;
+        match decode(&bytes) {
+            // A checkout on Windows must give the same task, and a shell would take each CR as part of a word.
+            Ok(text) => Ok((name, text.replace("\r\n", "\n"))),
+            Err(reason) => Err((format!("{pointer}/file"), Some(format!("cannot read {name}: {reason}")))),
+        }
+    }
+
+    /// Reads the file that the field `file` names, and returns its path and its bytes.
+    fn file_bytes(
+        &mut self,
+        fields: &Map<String, Value>,
+        pointer: &str,
+        usage: &str,
+        mib_max: u64,
+    ) -> Result<(String, Vec<u8>), (String, Option<String>)> {
         let place = format!("{pointer}/file");
         let Some(Value::String(written)) = fields.get("file") else {
             return Err((place, Some(usage.into())));
@@ -308,11 +339,32 @@ impl Expansion<'_> {
 
         let name = path.display().to_string();
         match (self.environment.read)(&path, mib_max) {
-            // A checkout on Windows must give the same task, and a shell would take each CR as part of a word.
-            Ok(text) => Ok((name, text.replace("\r\n", "\n"))),
+            Ok(bytes) => Ok((name, bytes)),
             Err(reason) => Err((place, Some(format!("cannot read {name}: {reason}")))),
         }
     }
+}
+
+/// Reads a field beside the `file` of an iCalendar file.
+fn set_calendar_option(options: &mut icalendar::Options, key: &str, value: &Value) -> Result<(), String> {
+    let labels = || {
+        let label = |item: &Value| item.as_str().map(str::to_owned);
+        let labels = value.as_array().and_then(|items| items.iter().map(label).collect::<Option<Vec<_>>>());
+        labels.ok_or_else(|| format!("`{key}` takes a list of names or categories of events, as strings"))
+    };
+    match key {
+        "only" => options.only = Some(labels()?),
+        "except" => options.except = labels()?,
+        "timezone" => {
+            let zone = value.as_str().and_then(|name| name.parse().ok());
+            options.timezone = Some(zone.ok_or("`timezone` takes an IANA name such as Europe/Berlin")?);
+        }
+        _ => {
+            let allowed = suggestion(key, &["file", "only", "except", "timezone"]);
+            return Err(format!("`{}` is not a field of this entry; {allowed}", shown(key)));
+        }
+    }
+    Ok(())
 }
 
 /// Whether YAML has folded two lines of a script that do not look like one long command.

@@ -9,9 +9,11 @@ use std::sync::{Arc, OnceLock};
 
 use escapement_domain::braces;
 use escapement_domain::json::steps;
+use escapement_domain::task::parameter_kinds::MASK;
 use escapement_formats::json::{escaped, nearest, shown};
 use escapement_formats::text::visible;
 use escapement_security::credentials::is_credential_name;
+use escapement_security::masking::{is_switch, masked_ranges};
 
 use super::positions::{Position, Positions};
 use super::silencing::{Silence, silences};
@@ -153,12 +155,13 @@ fn excerpt(line: &str, marked: &Range<usize>) -> (String, String) {
 
     let mut excerpt = if start > 0 { "…" } else { "" }.to_owned();
     let mut marks = " ".repeat(excerpt.chars().count());
+    let is_hidden = |at: usize| hidden.iter().any(|bytes| bytes.contains(&at));
     for (at, character) in line[start..end].char_indices().map(|(at, character)| (start + at, character)) {
-        let piece = match hidden.iter().find(|bytes| bytes.contains(&at)) {
-            Some(bytes) if bytes.start == at => "***".to_owned(),
-            Some(_) => continue,
-            None if character.is_control() => " ".to_owned(),
-            None => character.to_string(),
+        let piece = match is_hidden(at) {
+            true if at > start && is_hidden(at - 1) => continue,
+            true => MASK.to_owned(),
+            false if character.is_control() => " ".to_owned(),
+            false => character.to_string(),
         };
         marks += &if marked.contains(&at) { "^" } else { " " }.repeat(piece.chars().count());
         excerpt += &piece;
@@ -174,12 +177,14 @@ fn excerpt(line: &str, marked: &Range<usize>) -> (String, String) {
     (excerpt, marks)
 }
 
-/// The bytes of a line that look like credentials: values with a telling name, and the private parts of URLs.
+/// The bytes of a line that look like credentials: those that are masked in any text, the private parts of URLs, and the
+/// values of fields with a telling name, which only the syntax of the file delimits.
 fn credentials(line: &str) -> Vec<Range<usize>> {
-    let mut found = Vec::new();
+    let mut found = masked_ranges(line);
     let mut end = 0;
     for piece in line.split_inclusive(|it: char| !it.is_ascii_alphanumeric() && !matches!(it, '_' | '-')) {
         let word = piece.trim_end_matches(|it: char| !it.is_ascii_alphanumeric());
+        let before = &line[..end];
         let rest = &line[end + word.len()..];
         end += piece.len();
 
@@ -199,34 +204,50 @@ fn credentials(line: &str) -> Vec<Range<usize>> {
         }
 
         let name = word.trim_start_matches('-');
-        let after_name = rest.strip_prefix(['"', '\'']).unwrap_or(rest).trim_start();
-        let value = after_name.strip_prefix([':', '=', ',']).unwrap_or(after_name).trim_start();
-        let is_assigned = after_name.starts_with([':', '=']) || word.starts_with("--");
-        if !is_assigned || !(is_credential_name(name) || name == "routing_key") {
-            continue;
-        }
-        let is_in_flow = line[..line.len() - value.len()].contains(['{', '[']);
-        let length = match value.chars().next() {
-            Some(quote @ ('"' | '\'')) => value
-                .match_indices(quote)
-                .skip(1)
-                .find(|(at, _)| {
-                    !value[..*at].ends_with('\\')
-                        && !value[..*at].ends_with(quote)
-                        && !value[at + 1..].starts_with(quote)
-                })
-                .map(|(at, _)| at + 1),
-            _ if is_in_flow => value.find([',', '}', ']']),
-            _ => None,
-        };
-        let text = &value[..length.unwrap_or(value.len())];
-        // A reference is no credential, and it is often what the message is about.
-        if !braces::occur_in(text) && !text.starts_with(['{', '[']) {
-            let start = line.len() - value.len();
-            found.push(start..start + text.len());
+        if is_credential_name(name) || name == "routing_key" {
+            found.extend(field_value(line, before, word, rest));
         }
     }
     found
+}
+
+/// The bytes of the value, if `word` is the name of a field or an option in a list. `before` and `rest` are the line
+/// around the word.
+fn field_value(line: &str, before: &str, word: &str, rest: &str) -> Option<Range<usize>> {
+    const QUOTES: [char; 2] = ['"', '\''];
+    let mut before = before.trim_end_matches(|it: char| it.is_alphanumeric() || it == '.');
+    let mut rest = rest;
+    if let Some(after_quote) = rest.strip_prefix(QUOTES) {
+        before = before.strip_suffix(QUOTES)?;
+        rest = after_quote;
+    }
+    let is_key = before.trim_end().chars().next_back().is_none_or(|it| "{[,-#".contains(it));
+    let rest = rest.trim_start();
+    let value = rest.strip_prefix([':', '=', ','])?.trim_start();
+    let is_field = match &rest[..1] {
+        ":" => is_key,
+        "=" => value.starts_with(QUOTES),
+        _ => word.starts_with("--"),
+    };
+    if !is_field {
+        return None;
+    }
+
+    let mut start = line.len() - value.len();
+    let text = match value.chars().next() {
+        Some(quote @ ('"' | '\'')) => {
+            start += 1;
+            let inside = &value[1..];
+            let is_end =
+                |at: &usize| !inside[..*at].ends_with(['\\', quote]) && !inside[at + 1..].starts_with(quote);
+            &inside[..inside.match_indices(quote).map(|(at, _)| at).find(is_end).unwrap_or(inside.len())]
+        }
+        _ if line[..start].contains(['{', '[']) => value.split([',', '}', ']']).next()?,
+        _ => value,
+    };
+    // A reference is no credential, and it is often what the message is about.
+    let is_literal = !braces::occur_in(text) && !value.starts_with(['{', '[']) && !is_switch(text);
+    is_literal.then_some(start..start + text.len())
 }
 
 /// A value in a file, such as a task.
@@ -323,9 +344,13 @@ impl Origin {
         }
 
         let mut text = self.message(pointer, &warning.to_string());
-        // An excerpt masks by name, and a step may declare an input of any name.
-        if warning.lint == Lint::PlainCredential && pointer.contains("/with/") {
-            text.truncate(text.find('\n').unwrap_or(text.len()));
+        // An excerpt masks by the names in its line. The name may be in another line, and a step may declare an input of
+        // any name.
+        if warning.lint == Lint::PlainCredential
+            && let Some(end) = text.find('\n')
+            && (pointer.contains("/with/") || !text[end..].contains(MASK))
+        {
+            text.truncate(end);
         }
         Some(Warning { text, ..warning })
     }
@@ -392,6 +417,27 @@ mod tests {
             assert!(found.starts_with(&format!("f:{line}:")), "{found}");
             assert_eq!(found.ends_with("the alias on line 4"), is_merged, "{found}");
         }
+    }
+
+    #[test]
+    fn an_excerpt_hides_only_the_credential() {
+        for line in [
+            r#"- {script: "export PGPASSWORD=hunter2; psql"}"#,
+            r#"script: "PGPASSWORD=\"hunter2\" psql""#,
+            r#"script: "curl -H 'Authorization: Bearer hunter2' h""#,
+            r#"env: {USE_TOKEN: "true", TOKEN: 'hunter2'}"#,
+            r#"email.password = "hunter2" # visible"#,
+            "password = os.environ['PW']",
+        ] {
+            assert_eq!(excerpt(line, &(0..1)).0, line.replace("hunter2", MASK));
+        }
+    }
+
+    #[test]
+    fn a_warning_about_a_credential_has_no_excerpt_that_shows_it() {
+        let origin = Origin::of(&SourceFile::new("f", "args:\n- --password\n- hunter2\n".into()));
+        let warning = origin.warning("/0/args/1", Lint::PlainCredential.warning("plain".into()));
+        assert!(!warning.expect("not silenced").text.contains("hunter2"));
     }
 
     #[test]

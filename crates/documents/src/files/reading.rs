@@ -24,7 +24,7 @@ pub struct Environment {
     /// The day from which the events of a calendar are expanded.
     pub today: Day,
     /// Reads a file that a definition names, of up to so many MiB.
-    pub read: fn(&Path, u64) -> Result<String, String>,
+    pub read: fn(&Path, u64) -> Result<Vec<u8>, String>,
 }
 
 impl Environment {

@@ -228,3 +228,31 @@ fn a_mistake_in_the_file_of_a_step_is_shown_there_once() {
     );
     assert!(reader.tasks.is_empty());
 }
+
+#[test]
+fn an_icalendar_file_is_replaced_by_its_selected_days() {
+    let read = |_: &std::path::Path, _| {
+        let event = |name, date| format!("BEGIN:VEVENT\nSUMMARY:{name}\nDTSTART:{date}\nEND:VEVENT\n");
+        let events = event("Fair", "20270501") + &event("Ball", "20270502");
+        Ok(format!("BEGIN:VCALENDAR\n{events}END:VCALENDAR\n").into())
+    };
+    let load = |options: &str| {
+        let setting_lists = vec!["calendars"];
+        let mut reader = Reader::new(Environment { read, setting_lists, ..Environment::without_files() });
+        let text = format!("calendars: [{{name: a, days: [{{file: a.ics, {options}}}, Sat]}}]");
+        reader.add_file(&SourceFile::new("f.yaml", text)).expect("valid syntax");
+        reader
+    };
+
+    for options in ["only: [Fair]", "except: [Ball], timezone: Europe/Berlin"] {
+        assert_eq!(load(options).settings[0].1[0].0["days"], json!(["Sat", "2027-05-01 (Fair)"]));
+    }
+    for (options, expected) in [
+        ("only: Fair", "takes a list"),
+        ("timezone: CEST", "IANA"),
+        ("exept: [Ball]", "did you mean `except`?"),
+    ] {
+        let errors = load(options).errors;
+        assert!(matches!(&errors[..], [only] if only.contains(expected)), "{errors:?}");
+    }
+}

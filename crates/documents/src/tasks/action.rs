@@ -17,9 +17,10 @@ use utoipa::ToSchema;
 
 use super::container::{self, ContainerMount, ImagePull};
 use super::kubernetes::KubernetesJob;
-use super::program::{self, PATH_BYTES_MAX, is_program};
+use super::program::{self, PATH_BYTES_MAX, ResultSource, is_program};
 use super::program_limits::Limits;
 use super::steps::{self, OrderedSteps, WorkflowStep};
+use super::task_env::Inherited;
 use super::{TaskNames, ValidationContext, http_call, names, reusable, task_env};
 
 /// The allowed lengths of a report's period.
@@ -63,7 +64,7 @@ pub(crate) enum Action {
         /// Whether the target delivers a `JUnit` XML report: as its response, or with its callback. Default: false.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         junit: bool,
-        /// The secrets that the files that the target uploads may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused.
+        /// The secrets that the files that the target uploads may contain: their names, `parameters.NAME`, `literal.NAME` or `id_token`. A file with another one is refused.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         secrets_in_artifacts: Vec<String>,
     },
@@ -110,7 +111,7 @@ pub(crate) enum Action {
         #[serde(default)]
         user: Option<String>,
         /// Its working directory, which must exist and is never deleted: an absolute path, `~` for its `HOME`,
-        /// `~/PATH`, or a path below its workspace. Default: the workspace, or a temporary directory.
+        /// `~/PATH`, or a path below its workspace. It can refer to values. Default: the workspace, or a temporary directory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         directory: Option<String>,
         /// Glob patterns of the files to keep when the program ends, relative to its working directory. A
@@ -118,12 +119,15 @@ pub(crate) enum Action {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         #[schema(example = json!(["dist/*"]))]
         artifacts: Vec<String>,
-        /// The secrets that its artifacts may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused.
+        /// The secrets that its artifacts may contain: their names, `parameters.NAME`, `literal.NAME` or `id_token`. A file with another one is refused.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         secrets_in_artifacts: Vec<String>,
         /// The path or glob pattern of the program's `JUnit` XML reports, relative to its working directory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         junit: Option<String>,
+        /// With `stdout`, its standard output is its result: JSON, or else text without the final line breaks. Default: `file`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        result: Option<ResultSource>,
         /// The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kill_grace: Option<String>,
@@ -199,12 +203,15 @@ pub(crate) enum Action {
         /// Glob patterns of the files to keep when the container ends, relative to the directory `ESCAPEMENT_OUTPUT_DIR`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         artifacts: Vec<String>,
-        /// The secrets that its artifacts may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused.
+        /// The secrets that its artifacts may contain: their names, `parameters.NAME`, `literal.NAME` or `id_token`. A file with another one is refused.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         secrets_in_artifacts: Vec<String>,
         /// The path or glob pattern of the container's `JUnit` XML reports, relative to the same directory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         junit: Option<String>,
+        /// With `stdout`, its standard output is its result: JSON, or else text without the final line breaks. Default: `file`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        result: Option<ResultSource>,
         /// The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kill_grace: Option<String>,
@@ -248,6 +255,7 @@ impl From<domain::Action> for Action {
         let (script, interpreter) = take_script(&mut action);
         let ActionExtension { uses, credentials, path, millicpus, secrets_in_artifacts, .. } =
             action.extension().clone();
+        let result = action.extension().has_stdout_result.then_some(ResultSource::Stdout);
 
         let json = |text: Option<String>| text.as_deref().and_then(raw);
         match action {
@@ -287,6 +295,7 @@ impl From<domain::Action> for Action {
                 artifacts: process.artifacts,
                 secrets_in_artifacts,
                 junit: process.junit,
+                result,
                 kill_grace: process.kill_grace.map(|grace| grace.to_string()),
             },
             domain::Action::Queue { queue, payload } => Self::Queue { queue, payload: json(payload) },
@@ -317,6 +326,7 @@ impl From<domain::Action> for Action {
                 artifacts: container.artifacts,
                 secrets_in_artifacts,
                 junit: container.junit,
+                result,
                 kill_grace: container.kill_grace.map(|grace| grace.to_string()),
                 kubernetes: container.kubernetes.map(Into::into),
             },
@@ -370,13 +380,13 @@ pub(super) fn read_of_task(
                     errors,
                 );
             };
-            return read(&action, context, names, errors);
+            return read(&action, None, context, names, errors);
         }
         if task.take("action").is_some() {
             let field = if script.is_some() { "script" } else { "uses" };
             errors.add(task.pointer_to(field), format!("`{field}` replaces `action`: leave one of them out"));
         }
-        return read_script(script.as_ref(), task, None, context, errors);
+        return read_script(script.as_ref(), task, Inherited::default(), context, errors);
     };
     if task.take("action").is_some() {
         errors.add(&steps.pointer, "`steps` replaces `action`: leave one of them out");
@@ -385,9 +395,11 @@ pub(super) fn read_of_task(
     if let Some(script) = script {
         errors.add(&script.pointer, "a task has either `script` or `steps`; make the script a step");
     }
-    let [directory, path, image] = ["directory", "path", "image"].map(|name| task.take(name));
+    let [directory, path, image, interpreter] =
+        ["directory", "path", "image", "interpreter"].map(|name| task.take(name));
+    let inherited = Inherited { image: image.as_ref(), interpreter: interpreter.as_ref() };
     let of_steps = task_env::context_of_steps(path.as_ref(), context);
-    let mut workflow = steps::read(&steps, finally.as_ref(), image.as_ref(), &of_steps, names, errors)?;
+    let mut workflow = steps::read(&steps, finally.as_ref(), inherited, &of_steps, names, errors)?;
     if let Some(directory) = directory {
         task_env::inherit_directory(&mut workflow, &directory, errors);
     }
@@ -396,6 +408,9 @@ pub(super) fn read_of_task(
     }
     if let Some(image) = image {
         task_env::check_image(&workflow, &image, errors);
+    }
+    if let Some(interpreter) = interpreter {
+        task_env::check_interpreter(&workflow, &interpreter, errors);
     }
     Some(workflow)
 }
@@ -428,6 +443,7 @@ pub(super) fn missing_work<T>(
         "artifacts",
         "secrets_in_artifacts",
         "junit",
+        "result",
         "path",
         "with",
         "credentials",
@@ -437,19 +453,21 @@ pub(super) fn missing_work<T>(
     None
 }
 
-/// Reads a `script` or a `uses` that stands in place of `action`, with the fields beside it. `image` is that of its task.
+/// Reads a `script` or a `uses` that stands in place of `action`, with the fields beside it.
 pub(super) fn read_script(
     script: Option<&Field<'_>>,
     owner: &mut Fields<'_>,
-    image: Option<&Field<'_>>,
+    inherited: Inherited<'_>,
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
+    let interpreter = inherited.interpreter.filter(|_| !owner.has("uses"));
     reusable::read(script, owner, errors, &mut |script, owner, errors| {
         let own = owner.take("image");
-        match own.as_ref().or(image) {
-            Some(image) => container::read(owner, Some(image), script, context, errors),
-            None => program::read(owner, script?, script, context, errors).map(domain::Action::Process),
+        match own.as_ref().or(inherited.image) {
+            Some(image) => container::read(owner, Some(image), script, interpreter, context, errors),
+            None => program::read(owner, script?, script, interpreter, context, errors)
+                .map(domain::Action::Process),
         }
     })
 }
@@ -457,6 +475,7 @@ pub(super) fn read_script(
 /// Reads the action of a step.
 pub(super) fn read_of_step(
     field: &Field<'_>,
+    interpreter: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
@@ -465,11 +484,12 @@ pub(super) fn read_of_step(
         errors.add(field.pointer_to("type"), detail);
         return None;
     }
-    read(field, context, &TaskNames::new(), errors)
+    read(field, interpreter.filter(|_| !field.has("uses")), context, &TaskNames::new(), errors)
 }
 
 fn read(
     field: &Field<'_>,
+    interpreter: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     names: &TaskNames,
     errors: &mut ValidationErrors,
@@ -482,21 +502,22 @@ fn read(
         "process" => {
             let script = fields.take("script");
             reusable::read(script.as_ref(), &mut fields, errors, &mut |script, fields, errors| {
-                program::read(fields, &kind, script, context, errors).map(domain::Action::Process)
+                program::read(fields, &kind, script, interpreter, context, errors)
+                    .map(domain::Action::Process)
             })
         }
         "container" => {
             let image = fields.required("image", errors);
             let script = fields.take("script");
             reusable::read(script.as_ref(), &mut fields, errors, &mut |script, fields, errors| {
-                container::read(fields, image.as_ref(), script, context, errors)
+                container::read(fields, image.as_ref(), script, interpreter, context, errors)
             })
         }
         "builtin" => builtin(&mut fields, context, errors),
         "queue" => queue(&mut fields, errors),
         "workflow" => fields
             .required("steps", errors)
-            .and_then(|field| steps::read(&field, None, None, context, names, errors)),
+            .and_then(|field| steps::read(&field, None, Inherited::default(), context, names, errors)),
         other => {
             kind.unknown(other, "an action", &AVAILABLE, errors);
             return None;

@@ -144,6 +144,7 @@ fn distribute(
             );
         }
     }
+    super::ssh_step::fill(&mut definition);
     definition
 }
 
@@ -199,6 +200,7 @@ fn resolve(
         script_checks::check(definition, task, unread, errors);
     }
     task_env::check_pools(definition, task, errors);
+    super::ssh_step::check(definition, task, errors);
 }
 
 fn check_whole(

@@ -62,12 +62,14 @@ pub(super) fn read(
     fields: &mut Fields<'_>,
     image: Option<&Field<'_>>,
     script: Option<&Field<'_>>,
+    interpreter: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
     let image = image.and_then(|field| checked(field, check_image, errors));
     let is_command = script.is_none();
-    let script = script.map(|field| super::script::read(field, fields, &["command", "entrypoint"], errors));
+    let script = script
+        .map(|field| super::script::read(field, fields, &["command", "entrypoint"], interpreter, errors));
     let (script, command, entrypoint) = match script {
         Some(script) => {
             let (script, interpreter) = script.unzip();
@@ -105,6 +107,8 @@ pub(super) fn read(
     extension.change(|extension| extension.millicpus = limits.as_ref().and_then(|it| it.cpus).map(|it| it.0));
     let secrets = super::program::secrets_in_artifacts(fields, errors);
     extension.change(|extension| extension.secrets_in_artifacts = secrets);
+    extension
+        .change(|extension| extension.has_stdout_result = super::program::has_stdout_result(fields, errors));
     let container = ContainerAction {
         image: image?,
         command: command.unwrap_or_default(),

@@ -120,6 +120,27 @@ fn read_part(part: &Field<'_>, errors: &mut ValidationErrors) -> DateRules {
     }
 }
 
+/// Checks an `after` in a list of triggers. Its runs are no occurrences, so it has neither dates nor a zone.
+pub(super) fn check_listed_after(part: &Field<'_>, errors: &mut ValidationErrors) {
+    if part.has("timezone") {
+        errors.add(
+            part.pointer_to("timezone"),
+            "in a list, the schedules give the task its zone; leave this out",
+        );
+    }
+
+    let has_several =
+        part.node.field("tasks").and_then(|it| it.first_elements(2)).is_some_and(|it| it.items.len() > 1);
+    let by = part.node.field("by").and_then(Node::string);
+    if by.as_deref() != Some("order") && (has_several || part.has("by")) {
+        errors.add(
+            part.pointer_to("by"),
+            "in a list, `after` cannot join tasks by date. To pair their outcomes in the order in which they arrive, \
+             write `by: order`",
+        );
+    }
+}
+
 /// Validates these fields of each part of the trigger, and stores them.
 pub(super) fn read(
     definition: &mut Definition,
@@ -174,7 +195,7 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
         errors.add(task.pointer_to("trigger"), detail);
     }
 
-    if matches!(definition.trigger, Trigger::After { .. })
+    if !definition.trigger.awaited().is_empty()
         && let Some(reference) =
             references::first_recorded(definition, |name| name.ends_with("business_date"))
     {

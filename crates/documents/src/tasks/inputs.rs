@@ -100,7 +100,7 @@ pub(super) fn check_compatibility(definition: &Definition, field: &Field<'_>, er
             "jitter delays scheduled occurrences, and this trigger has no schedule; leave it out",
         );
     }
-    if matches!(definition.trigger, Trigger::After { .. }) {
+    if !definition.trigger.awaited().is_empty() {
         for (name, _) in [("start_at", definition.start_at), ("end_at", definition.end_at)]
             .into_iter()
             .filter(|(_, bound)| bound.is_some())
@@ -122,6 +122,10 @@ pub(super) fn check_compatibility(definition: &Definition, field: &Field<'_>, er
             "a workflow cannot have `inputs`; declare `parameters` with `from` instead",
         );
         return;
+    }
+    if definition.trigger.parts().len() > 1 && !definition.trigger.awaited().is_empty() {
+        let detail = "only some runs have predecessors to take inputs from; declare `parameters` with `from` and `default` instead";
+        return errors.add(place("inputs"), detail);
     }
     if !caused {
         let detail = if definition.trigger.event().is_some() {

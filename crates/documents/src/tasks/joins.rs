@@ -20,6 +20,7 @@ const EXAMINED_MAX: usize = 400;
 /// Returns the definition of a task, if it is known.
 pub(super) type Find<'a> = &'a dyn Fn(TaskId) -> Option<Definition>;
 
+/// The tasks that give a task its occurrences. Those of an `after` in a list do not.
 pub(super) fn predecessors(definition: &Definition) -> &[TaskId] {
     if let Trigger::After { tasks, .. } = &definition.trigger { tasks } else { &[] }
 }

@@ -100,9 +100,13 @@ pub(super) fn check(action: &Action, hosts: Option<&Hosts>, place: &str, errors:
         );
     }
     if let Some(field) = container.field_without_job_support() {
+        let advice = match field {
+            "result" => ", because its log mixes both streams; write the result to $ESCAPEMENT_RESULT_FILE",
+            _ => "",
+        };
         errors.add(
             format!("{place}/{}", field.replace('.', "/")),
-            format!("a Kubernetes Job cannot have `{field}`"),
+            format!("a Kubernetes Job cannot have `{field}`{advice}"),
         );
     }
 }

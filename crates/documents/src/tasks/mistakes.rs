@@ -91,7 +91,9 @@ fn check_cron_syntax(definition: &Definition, task: &Field<'_>, errors: &mut Val
 fn check_inputs(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
     let (root, prefix, depth, fields) = match definition.trigger {
         Trigger::After { .. } => ("tasks", "/tasks/TASK", 2, ["execution_id", "status", "result"]),
-        _ if definition.trigger.event().is_some() => ("event", "/event", 1, ["name", "payload", "at"]),
+        _ if definition.trigger.event().is_some() && definition.trigger.awaited().is_empty() => {
+            ("event", "/event", 1, ["name", "payload", "at"])
+        }
         _ => return,
     };
     for (target, source) in &definition.inputs {

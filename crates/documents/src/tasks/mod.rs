@@ -7,6 +7,7 @@
 //! replicated state, such as which calendars exist.
 
 mod action;
+mod approval;
 mod attempt_defaults;
 mod call;
 mod call_values;
@@ -49,6 +50,7 @@ mod reusable;
 mod script;
 mod script_checks;
 mod short_forms;
+mod ssh_step;
 mod standard_steps;
 mod step_lists;
 mod step_order;
@@ -80,6 +82,7 @@ use escapement_domain::timestamp::Timestamp;
 use serde_json::Value;
 
 pub use self::action::REPORT_PERIODS;
+pub use self::approval::{approval_values, written_parameters};
 pub use self::call_values::placed_calls;
 pub use self::definition::TaskDefinition;
 pub use self::definition::description;

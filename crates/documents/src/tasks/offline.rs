@@ -65,6 +65,10 @@ fn unmet_requirements(definition: &Definition) -> impl Iterator<Item = &'static 
             !is_scheduled || definition.trigger.event().is_none(),
             "a `trigger` without events, which only the cluster receives",
         ),
+        (
+            !is_scheduled || definition.trigger.awaited().is_empty(),
+            "a `trigger` without `after`, because only the cluster knows when other tasks end",
+        ),
         (is_one_action, "an action of type `http`, `process` or `container`, and no steps"),
         (host.is_some(), "exactly one agent in `hosts.names`"),
         (host.is_none_or(|name| !is_node_host(name)), "an agent in `hosts.names`, not a node"),

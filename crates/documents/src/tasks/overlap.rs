@@ -12,7 +12,7 @@ const SAMPLED_OCCURRENCES: usize = 16;
 
 /// A task skips only if its next occurrence does the work of the skipped one. Any other start has its own work.
 pub(super) fn default(trigger: Option<&Trigger>, misfire: Option<MisfirePolicy>) -> Overlap {
-    let has_only_schedules = trigger.is_some_and(|it| it.has_schedule() && it.event().is_none());
+    let has_only_schedules = trigger.is_some_and(|it| it.parts().iter().all(Trigger::has_schedule));
     if has_only_schedules && misfire != Some(MisfirePolicy::RunAll) {
         Overlap::Skip
     } else {

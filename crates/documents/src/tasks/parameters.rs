@@ -29,7 +29,7 @@ use super::{TaskNames, predecessors};
 const NAME_BYTES_MAX: usize = 64;
 const SCHEMA_BYTES_MAX: usize = 16 * 1024;
 /// Regular expressions in all parameters of a task. Each attempt compiles them.
-const PATTERNS_MAX: usize = 32;
+pub(super) const PATTERNS_MAX: usize = 32;
 /// How deep a given value may be nested. The documents that hold it add levels of their own.
 const VALUE_DEPTH_MAX: usize = 32;
 /// The start of 2027.
@@ -55,7 +55,7 @@ impl Encode<BTreeMap<String, Parameter>> for TaskParameters {
 }
 
 /// A parameter as its author wrote it.
-fn written(parameter: &Parameter) -> String {
+pub(super) fn written(parameter: &Parameter) -> String {
     let keywords = parameter.schema.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
     let keywords = keywords.filter(|keywords| !keywords.is_empty()).map(str::to_owned);
     let default = parameter.default.as_ref().map(|default| format!(r#""default":{default}"#));
@@ -239,7 +239,10 @@ fn accepts_text(parameter: &Parameter) -> bool {
 
 /// Checks a `from`, and returns it as it is stored.
 fn source(from: &str, trigger: &Trigger, task_names: &TaskNames) -> Result<String, String> {
-    let trigger = trigger.event().unwrap_or(trigger);
+    let after = trigger.parts().iter().find(|part| matches!(part, Trigger::After { .. }));
+    let cause =
+        if from.starts_with("/tasks") { after.or(trigger.event()) } else { trigger.event().or(after) };
+    let trigger = cause.unwrap_or(trigger);
     let path = steps(from).unwrap_or_default();
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     match (&path[..], trigger) {

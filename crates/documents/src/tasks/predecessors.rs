@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::json::steps;
-use escapement_domain::limits::{AWAITED_PER_TASK_MAX, DEFINITION_BYTES_MAX, INPUTS_MAX, WORKFLOW_STEPS_MAX};
+use escapement_domain::limits::{
+    AWAITED_PER_TASK_MAX, DEFINITION_BYTES_MAX, INPUTS_MAX, SCHEDULES_MAX, WORKFLOW_STEPS_MAX,
+};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::trigger::Trigger;
 use escapement_formats::json::{Field, Node, ValidationErrors, escaped, shown};
@@ -23,6 +25,14 @@ pub fn written_name(task: Node<'_>) -> Option<String> {
     task.field("name")?.string()
 }
 
+/// The `tasks` of a trigger that has not been validated yet, or of the first one in a list that has some.
+pub(super) fn awaited_in(trigger: Node<'_>) -> Vec<String> {
+    let list = trigger.field("schedules").unwrap_or(trigger).first_elements(SCHEDULES_MAX);
+    let mut parts = std::iter::once(trigger).chain(list.into_iter().flat_map(|list| list.items));
+    let tasks = parts.find_map(|part| part.field("tasks")?.first_elements(AWAITED_PER_TASK_MAX));
+    tasks.into_iter().flat_map(|tasks| tasks.items).filter_map(Node::string).collect()
+}
+
 /// The names of tasks in the trigger, the inputs, the calls and the waits of a document that has not been validated yet.
 pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
     // Few tasks have predecessors, so skip parsing the others.
@@ -31,8 +41,7 @@ pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
     }
     let [trigger, inputs, steps, finally, action] =
         task.fields_named(["trigger", "inputs", "steps", "finally", "action"]);
-    let tasks = trigger.and_then(|trigger| trigger.field("tasks")?.first_elements(AWAITED_PER_TASK_MAX));
-    let texts = tasks.into_iter().flat_map(|tasks| tasks.items).filter_map(Node::string);
+    let texts = trigger.into_iter().flat_map(awaited_in);
     let inputs: BTreeMap<String, String> = inputs
         .filter(|inputs| inputs.text().len() <= DEFINITION_BYTES_MAX)
         .and_then(|inputs| serde_json::from_str(inputs.text()).ok())
@@ -72,7 +81,7 @@ pub(super) fn resolve_inputs(
 ) {
     let predecessors = match definition.trigger.event().unwrap_or(&definition.trigger) {
         Trigger::After { tasks, .. } => tasks.as_slice(),
-        Trigger::Event { .. } => &[],
+        Trigger::Event { .. } if definition.trigger.awaited().is_empty() => &[],
         _ => return,
     };
     for (target, source) in &mut definition.inputs {

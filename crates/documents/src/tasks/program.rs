@@ -11,8 +11,10 @@ use escapement_domain::task::action::ProcessAction;
 use escapement_domain::task::script::{Script, may_be_program};
 use escapement_domain::timestamp::Span;
 use escapement_executor::{EnvDeny, ProgramUser};
-use escapement_formats::json::{Field, Fields, Shape, ValidationErrors, read, shown};
+use escapement_formats::json::{Field, Fields, Shape, ValidationErrors, read, shown, string_enum};
 use escapement_formats::pattern::ArtifactPattern;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::program_limits::Limits;
 use super::{Purpose, ValidationContext};
@@ -70,16 +72,31 @@ impl ProgramsOffered {
     }
 }
 
+string_enum! {
+    /// Where a program writes its result.
+    #[derive(Debug, Serialize, ToSchema)]
+    pub(crate) enum ResultSource {
+        File = "file",
+        Stdout = "stdout",
+    }
+}
+
+/// Reads the field `result` of a program or container.
+pub(super) fn has_stdout_result(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> bool {
+    matches!(fields.read("result", errors, Field::word), Some(ResultSource::Stdout))
+}
+
 /// Reads a process action.
 pub(super) fn read(
     fields: &mut Fields<'_>,
     kind: &Field<'_>,
     script: Option<&Field<'_>>,
+    interpreter: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
 ) -> Option<ProcessAction> {
     let (script, command) = match script {
-        Some(field) => interpreted(field, fields, context, errors).unzip(),
+        Some(field) => interpreted(field, fields, interpreter, context, errors).unzip(),
         None => (None, command(fields, context, errors)),
     };
     if matches!(&context.programs, ProgramsOffered::Listed(listed) if listed.is_empty()) {
@@ -106,9 +123,11 @@ pub(super) fn read(
     let secrets = secrets_in_artifacts(fields, errors);
     let junit = fields.read("junit", errors, pattern);
     let kill_grace = fields.read("kill_grace", errors, kill_grace);
+    let has_stdout_result = has_stdout_result(fields, errors);
     let (program, args) = command?;
     let mut extension = super::script::extension(script, path);
     extension.change(|extension| extension.secrets_in_artifacts = secrets);
+    extension.change(|extension| extension.has_stdout_result = has_stdout_result);
     Some(ProcessAction {
         program,
         args,
@@ -128,10 +147,12 @@ pub(super) fn read(
 fn interpreted(
     field: &Field<'_>,
     fields: &mut Fields<'_>,
+    inherited: Option<&Field<'_>>,
     context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
 ) -> Option<(Script, (String, Vec<String>))> {
-    let (script, words) = super::script::read(field, fields, &["program", "args", "shell"], errors)?;
+    let (script, words) =
+        super::script::read(field, fields, &["program", "args", "shell"], inherited, errors)?;
     let (program, args) = words.split_first()?;
     // With `path`, a shell looks the interpreter up.
     let is_looked_up = fields.has("path") && !program.starts_with('/');
@@ -165,7 +186,7 @@ pub(super) fn secrets_in_artifacts(fields: &mut Fields<'_>, errors: &mut Validat
     for element in field.elements_up_to(SECRETS_IN_ARTIFACTS_MAX, "secrets", errors).unwrap_or_default() {
         let Some(name) = element.line(NAME_BYTES_MAX, errors) else { continue };
         if name.contains(['{', '*']) {
-            let detail = "expected the name of one secret without braces, `parameters.NAME` or `id_token`";
+            let detail = "expected the name of one secret without braces, `parameters.NAME`, `literal.NAME` or `id_token`";
             errors.add(&element.pointer, detail);
         } else {
             names.push(name);

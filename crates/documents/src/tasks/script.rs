@@ -26,10 +26,12 @@ const BASH: &str = "bash";
 const EARLIER_DEFAULT: [&str; 3] = [BASH, "-eEo", "pipefail"];
 
 /// Reads a script, and returns it with the words of its interpreter. `replaced` names the fields that it replaces.
+/// `inherited` is the `interpreter` of its task, which applies unless the script chooses its own.
 pub(super) fn read(
     field: &Field<'_>,
     fields: &mut Fields<'_>,
     replaced: &[&'static str],
+    inherited: Option<&Field<'_>>,
     errors: &mut ValidationErrors,
 ) -> Option<(Script, Vec<String>)> {
     for name in replaced {
@@ -41,10 +43,11 @@ pub(super) fn read(
             );
         }
     }
-    let interpreter = fields.take("interpreter");
+    let own = fields.take("interpreter");
     let text = text(field, errors)?;
+    let interpreter = own.as_ref().or(inherited.filter(|_| !text.starts_with("#!")));
 
-    let chosen = match &interpreter {
+    let chosen = match interpreter {
         Some(interpreter) => Some(words(interpreter, errors)?),
         None => None,
     };
@@ -61,7 +64,7 @@ pub(super) fn read(
     match words {
         Ok(words) => Some((Script::new(text, source), words)),
         Err(detail) => {
-            errors.add(&interpreter.as_ref().unwrap_or(field).pointer, detail);
+            errors.add(&interpreter.unwrap_or(field).pointer, detail);
             None
         }
     }

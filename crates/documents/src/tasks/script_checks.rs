@@ -12,6 +12,7 @@ use escapement_domain::braces;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::script::{InterpreterSource, Script};
+use escapement_domain::task::texts::INPUT_PREFIX;
 use escapement_formats::json::{Field, ValidationErrors, shown};
 use escapement_formats::shell::{PARSED_BYTES_MAX, ParseBudget, Shell};
 use escapement_security::references;
@@ -23,6 +24,7 @@ use super::placed_actions;
 use super::program::shell_line;
 use super::reusable::is_current;
 use super::script::shebang;
+use super::ssh_step::is_ssh;
 use crate::import::is_imported;
 
 const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "ksh", "zsh"];
@@ -109,8 +111,7 @@ impl<'a> Source<'a> {
         let (form, text, is_default, words) = match (action.script(), action) {
             // ShellCheck has read the standard steps themselves.
             _ if is_current(action) == Some(true) => {
-                let is_ssh = action.extension().uses.as_deref() == Some("ssh");
-                let text = if is_ssh { action.env()?.get(REMOTE_SCRIPT)? } else { return None };
+                let text = if is_ssh(action) { action.env()?.get(REMOTE_SCRIPT)? } else { return None };
                 let chosen = shebang(text).transpose().ok()?;
                 let is_default = chosen.is_none();
                 let default = || Script::DEFAULT_INTERPRETER.map(String::from).into();
@@ -156,7 +157,10 @@ impl<'a> Source<'a> {
         let Some(env) = self.action.env() else { return Vec::new() };
         match self.form {
             Form::Remote => {
-                env.get(REMOTE_VARIABLES).into_iter().flat_map(|names| names.split(' ')).collect()
+                let given = env.get(REMOTE_VARIABLES).into_iter().flat_map(|names| names.split(' '));
+                given
+                    .chain(env.keys().map(String::as_str).filter(|name| !name.starts_with(INPUT_PREFIX)))
+                    .collect()
             }
             Form::Script | Form::Line | Form::Argument(_) => env.keys().map(String::as_str).collect(),
         }

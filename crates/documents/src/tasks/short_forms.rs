@@ -22,6 +22,7 @@ pub const SCRIPT_FIELDS: &[&str] = &[
     "artifacts",
     "secrets_in_artifacts",
     "junit",
+    "result",
     "kill_grace",
     "mounts",
     "pull",

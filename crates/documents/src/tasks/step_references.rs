@@ -46,6 +46,7 @@ pub(super) fn check(
     unread: &Unread,
     errors: &mut ValidationErrors,
 ) {
+    super::approval::check_readers(definition, task, errors);
     let steps = definition.action.steps();
     if steps.is_empty() {
         return;
@@ -56,7 +57,7 @@ pub(super) fn check(
     for (place, step) in placed_steps(task, steps) {
         let scope = StepScope {
             parameters: &definition.parameters,
-            trigger: definition.trigger.event().unwrap_or(&definition.trigger),
+            trigger: &definition.trigger,
             task_names,
             steps,
             ancestors: &ancestors[step.name.as_str()],
@@ -101,8 +102,8 @@ impl StepScope<'_> {
     fn condition(&self, step: &Step, place: &str, errors: &mut ValidationErrors) -> BTreeMap<String, String> {
         let mut condition = BTreeMap::new();
         for (pointer, value) in &step.condition {
-            let resolved = match self.trigger {
-                Trigger::After { tasks, .. } if !self.unread.has(&["trigger"]) => {
+            let resolved = match self.trigger.awaited() {
+                tasks @ [_, ..] if !self.unread.has(&["trigger"]) => {
                     predecessors::resolve_source(pointer, tasks, self.task_names)
                 }
                 _ => None,
@@ -125,7 +126,7 @@ impl StepScope<'_> {
     /// Checks one of the `reads` of a step.
     fn resolve(&self, step: &Step, read: &Read, reads: &[Read]) -> Result<(), String> {
         let path = Vec::from_iter(read.path.iter().map(String::as_str));
-        let is_event = matches!(self.trigger, Trigger::Event { .. });
+        let is_event = self.trigger.event().is_some();
         let is_approval = step.approval().is_some();
 
         Err(match (&path[..], read.source) {
@@ -157,7 +158,7 @@ impl StepScope<'_> {
                 format!("an event has only `name`, `payload` and `at`; try {}", read.spelled("event.payload.…"))
             }
             (["event", ..], _) => format!("{} requires a trigger of type `event`", read.spelled("event")),
-            (["tasks", ..], _) if !matches!(self.trigger, Trigger::After { .. }) => {
+            (["tasks", ..], _) if self.trigger.awaited().is_empty() => {
                 "`/tasks` requires a trigger of type `after`".into()
             }
             (["tasks", _, ..], _) => return Ok(()),

@@ -9,24 +9,22 @@ use escapement_domain::codec::Since;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::expression::Expression;
 use escapement_domain::extension::StepExtension;
-use escapement_domain::limits::{
-    MATRIX_PARALLEL_MAX, NAME_BYTES_MAX, SPAN_MAX, TIMEOUT_MAX, WORKFLOW_STEPS_MAX,
-};
+use escapement_domain::limits::{MATRIX_PARALLEL_MAX, TIMEOUT_MAX, WORKFLOW_STEPS_MAX};
 use escapement_domain::task::action::Action as DomainAction;
 use escapement_domain::timestamp::Span;
 use escapement_domain::workflow::{self as domain, StepWork, When, WorkspaceUse};
-use escapement_formats::json::{
-    Field, Fields, Node, Shape, ValidationErrors, raw, read, request_body, shown, string_enum,
-};
+use escapement_formats::json::{Field, Fields, Node, Shape, ValidationErrors, raw, read, shown, string_enum};
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::action::{self, Action};
+use super::approval::{self, StepApproval};
 use super::call::{self, StepCall};
 use super::enums::{Delivery, StepWorkspace};
 use super::hosts::{self, TaskHosts};
 use super::policies::Retry;
+use super::task_env::Inherited;
 use super::waiting::{self, StepPoll, StepWait};
 use super::{TaskNames, ValidationContext, expression, inputs, matrix, names, step_lists, step_order};
 
@@ -117,19 +115,6 @@ string_enum! {
         Failed = "failed",
         Always = "always",
         NoneFailed = "none_failed",
-    }
-}
-
-request_body! {
-    /// Who may approve a step, and for how long.
-    #[derive(Debug, ToSchema)]
-    pub(crate) struct StepApproval("an approval") for domain::Approval {
-        /// The role that the approver needs. Default: anyone who may operate the task.
-        role: Option<String> = optional(read::line(NAME_BYTES_MAX)),
-        /// Whether those who started or retried the run may not approve.
-        not_requester: bool = optional(Field::boolean) or false,
-        /// The step times out if nobody has decided after this long. Default: never.
-        expires: Option<Span> as Option<String> = optional(read::span(Span(1)..=SPAN_MAX)),
     }
 }
 
@@ -257,7 +242,7 @@ pub fn placed_actions(action: &DomainAction) -> impl Iterator<Item = (String, &D
 pub(super) fn read(
     field: &Field<'_>,
     finally: Option<&Field<'_>>,
-    image: Option<&Field<'_>>,
+    inherited: Inherited<'_>,
     context: &ValidationContext<'_>,
     names: &TaskNames,
     errors: &mut ValidationErrors,
@@ -271,6 +256,7 @@ pub(super) fn read(
     let last = finally
         .and_then(|field| step_lists::named_steps(field, room, "further steps", errors))
         .unwrap_or_default();
+    approval::check_totals(&mut entries.iter().chain(&last).map(|(_, step)| step), errors)?;
     let known: Vec<&str> = entries.iter().chain(&last).map(|(name, _)| name.as_str()).collect();
     let are_lists =
         [Some(field), finally].map(|group| group.is_some_and(|it| it.node.shape() == Shape::List));
@@ -283,7 +269,7 @@ pub(super) fn read(
         }
         let is_finally = position >= entries.len();
         let is_listed = are_lists[usize::from(is_finally)];
-        let scope = StepContext { known: &known, is_finally, is_listed, image, context, names };
+        let scope = StepContext { known: &known, is_finally, is_listed, inherited, context, names };
         let unread = || domain::Step {
             is_finally,
             ..domain::Step::new(name, StepWork::Action(action::placeholder()))
@@ -317,8 +303,7 @@ struct StepContext<'a> {
     is_finally: bool,
     /// Whether it is an element of a list.
     is_listed: bool,
-    /// The task's `image`.
-    image: Option<&'a Field<'a>>,
+    inherited: Inherited<'a>,
     context: &'a ValidationContext<'a>,
     names: &'a TaskNames,
 }
@@ -382,7 +367,7 @@ fn step(
             extension.wait = Some(wait);
             domain::Wait::WORK
         }),
-        None => work(&mut fields, scope.image, &hosts::context_of(field, context), names, errors),
+        None => work(&mut fields, scope.inherited, &hosts::context_of(field, context), names, errors),
     };
     if fields.read("reboots", errors, Field::boolean) == Some(true) {
         match &mut work {
@@ -483,7 +468,7 @@ fn needs(field: &Field<'_>, known: &[&str], errors: &mut ValidationErrors) -> Op
 
 fn work(
     fields: &mut Fields<'_>,
-    image: Option<&Field<'_>>,
+    inherited: Inherited<'_>,
     context: &ValidationContext<'_>,
     names: &TaskNames,
     errors: &mut ValidationErrors,
@@ -495,13 +480,16 @@ fn work(
             let detail = format!("a step with `{field}` has no `action`, `approval` or `call`");
             errors.add(fields.pointer_to(field), detail);
         }
-        return action::read_script(script.as_ref(), fields, image, context, errors).map(StepWork::Action);
+        return action::read_script(script.as_ref(), fields, inherited, context, errors)
+            .map(StepWork::Action);
     }
     // It may be null, and an unknown field may be a misspelling of it.
     fields.take("uses");
 
     match others {
-        (Some(action), None, None) => action::read_of_step(&action, context, errors).map(StepWork::Action),
+        (Some(action), None, None) => {
+            action::read_of_step(&action, inherited.interpreter, context, errors).map(StepWork::Action)
+        }
         (None, Some(approval), None) if approval.node.shape() == Shape::Bool => {
             errors.add(
                 &approval.pointer,
@@ -509,9 +497,7 @@ fn work(
             );
             None
         }
-        (None, Some(approval), None) => {
-            Some(StepWork::Approval(StepApproval::read(&approval, errors)?.into()))
-        }
+        (None, Some(approval), None) => Some(StepWork::Approval(approval::read(&approval, errors)?)),
         (None, None, Some(call)) => Some(StepWork::Call(call::read(&call, names, errors)?, Since)),
         (.., Some(call)) => {
             errors.add(&call.pointer, "a step with `call` has neither `action` nor `approval`");

@@ -6,7 +6,7 @@
 //! Invariant: nothing is filled in, and nothing is refused, because of a task that is not known.
 
 use escapement_domain::extension::TriggerExtension;
-use escapement_domain::limits::{AWAITED_PER_TASK_MAX, CHAIN_TASKS_MAX};
+use escapement_domain::limits::CHAIN_TASKS_MAX;
 use escapement_domain::schedule::{DateRules, ZoneOffsets};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
@@ -21,10 +21,7 @@ pub fn written_predecessors(task: Node<'_>) -> Vec<String> {
     if !task.may_have_key(&["tasks"]) {
         return Vec::new();
     }
-    let tasks = task
-        .field("trigger")
-        .and_then(|trigger| trigger.field("tasks")?.first_elements(AWAITED_PER_TASK_MAX));
-    tasks.into_iter().flat_map(|tasks| tasks.items).filter_map(Node::string).collect()
+    task.field("trigger").map(super::predecessors::awaited_in).unwrap_or_default()
 }
 
 /// Completes the valid definition of the document `task`. Returns whether `find` knew all the tasks that this needs.

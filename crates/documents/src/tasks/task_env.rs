@@ -1,4 +1,4 @@
-//! A task's `env`, which applies to all of its programs and containers, and its `directory`, `path` and `image`.
+//! A task's `env`, which applies to all of its programs and containers, and its `directory`, `path`, `image` and `interpreter`.
 //!
 //! Each action stores the variables that it inherits among its own, so checks, masks and hosts need not know the difference.
 
@@ -21,6 +21,13 @@ use crate::import::is_imported;
 
 /// Variables by name.
 pub(super) type Variables = BTreeMap<String, String>;
+
+/// The fields of a task that the scripts of its steps have unless they set their own.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Inherited<'a> {
+    pub(super) image: Option<&'a Field<'a>>,
+    pub(super) interpreter: Option<&'a Field<'a>>,
+}
 
 /// The `env` that a definition was written with, without the variables that every action replaces.
 pub(super) fn of(definition: &Definition) -> Option<Variables> {
@@ -222,5 +229,14 @@ pub(super) fn check_image(workflow: &Action, field: &Field<'_>, errors: &mut Val
             &field.pointer,
             "`image` applies to the steps with `script` or `uses`, and none of them would use it",
         );
+    }
+}
+
+/// Refuses a workflow's `interpreter` if no step has a script of its own.
+pub(super) fn check_interpreter(workflow: &Action, field: &Field<'_>, errors: &mut ValidationErrors) {
+    let has_script = |action: &Action| action.script().is_some() && action.extension().uses.is_none();
+    if !workflow.leaves().any(|action| has_script(action) || is_placeholder(action)) {
+        errors
+            .add(&field.pointer, "`interpreter` applies to the steps with `script`, and this task has none");
     }
 }

@@ -1,5 +1,6 @@
 //! Validation errors, with their pointers and messages.
 
+mod after_in_lists;
 mod attempt_defaults;
 mod compiler;
 mod containers;
@@ -14,6 +15,7 @@ mod parameters;
 mod programs;
 mod rates;
 mod reusable;
+mod script_fields;
 mod scripts;
 mod step_order;
 mod trigger_values;

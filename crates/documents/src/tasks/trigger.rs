@@ -153,9 +153,10 @@ pub(crate) enum Trigger {
     },
     /// When one of its timers is due. Clients set them under `/timers` of the task.
     Timer,
-    /// At the times of several schedules, and on events. A time that schedules share fires once, and an event starts one run.
+    /// At the times of several schedules, on events, and after other tasks. A time that schedules share fires once. An event
+    /// or the outcome of those tasks starts one run, which is no occurrence.
     Schedules {
-        /// 1 to 16 triggers of the types `cron`, `rrule`, `interval` and `event`.
+        /// 1 to 16 triggers of the types `cron`, `rrule`, `interval` and `event`, and at most one `after`.
         #[schema(value_type = Vec<Object>)]
         schedules: Vec<Trigger>,
     },
@@ -222,7 +223,13 @@ impl From<domain::Trigger> for Trigger {
             },
             domain::Trigger::Manual => Self::Manual,
             domain::Trigger::Schedules { schedules, .. } => {
-                Self::Schedules { schedules: schedules.into_iter().map(Self::from).collect() }
+                let mut schedules = Vec::from_iter(schedules.into_iter().map(Self::from));
+                for part in &mut schedules {
+                    if let Self::After { timezone, .. } = part {
+                        *timezone = None;
+                    }
+                }
+                Self::Schedules { schedules }
             }
             domain::Trigger::Timer { .. } => Self::Timer,
             domain::Trigger::Rrule { rule, start, timezone, dst, .. } => Self::Rrule {
@@ -252,7 +259,7 @@ pub(super) fn read(
     errors: &mut ValidationErrors,
 ) -> Option<domain::Trigger> {
     if field.node.shape() == Shape::List {
-        return schedules(field, context, errors);
+        return schedules(field, context, names, errors);
     }
     let mut fields = field.object(errors)?;
     let kind = fields.required("type", errors)?;
@@ -266,7 +273,7 @@ pub(super) fn read(
         "event" => inputs::event(&mut fields, errors),
         "after" => after(&mut fields, names, errors),
         "schedules" => {
-            fields.required("schedules", errors).and_then(|list| schedules(&list, context, errors))
+            fields.required("schedules", errors).and_then(|list| schedules(&list, context, names, errors))
         }
         "manual" => Some(domain::Trigger::Manual),
         "timer" => Some(domain::Trigger::Timer { since: Since }),
@@ -289,22 +296,37 @@ pub(super) fn read(
 fn schedules(
     list: &Field<'_>,
     context: &ValidationContext<'_>,
+    names: &TaskNames,
     errors: &mut ValidationErrors,
 ) -> Option<domain::Trigger> {
     let (elements, before) = (list.elements_up_to(SCHEDULES_MAX, "schedules", errors)?, errors.len());
     if elements.is_empty() {
         errors.add(&list.pointer, "at least one schedule is required");
     }
+    let is_alone = elements.len() == 1;
+    let mut has_after = false;
     let mut schedules = Vec::new();
     for element in elements {
         match element.node.field("type").and_then(Node::string).as_deref() {
             Some("cron" | "rrule" | "interval" | "event") => {
-                schedules.extend(read(&element, context, &TaskNames::new(), errors))
+                schedules.extend(read(&element, context, names, errors))
+            }
+            Some("after") if is_alone => {
+                errors.add(&element.pointer, "`after` is the only trigger, so write it without a list");
+            }
+            Some("after") if has_after => errors.add(
+                &element.pointer,
+                "a list can have only one `after`; its `tasks` can name several tasks",
+            ),
+            Some("after") => {
+                has_after = true;
+                schedules.extend(read(&element, context, names, errors));
+                dates::check_listed_after(&element, errors);
             }
             Some("manual") => errors.add(&element.pointer, "a trigger in a list cannot be `manual`; remove it, because every task can be started manually"),
             _ => errors.add(
                 &element.pointer,
-                "a trigger in a list must have the type `cron`, `rrule`, `interval` or `event`",
+                "a trigger in a list must have the type `cron`, `rrule`, `interval`, `event` or `after`",
             ),
         }
     }

@@ -152,15 +152,22 @@ fn check_complete(
     let before = errors.len();
     for ((part, extension), written) in definition.triggers().zip(parts) {
         let given = by_name(extension.parameters.as_ref());
-        let lacks_event = part.has_schedule() && definition.trigger.event().is_some();
+        let lacks_event = part.event().is_none() && definition.trigger.event().is_some();
+        let lacks_tasks = part.awaited().is_empty() && !definition.trigger.awaited().is_empty();
         for (name, parameter) in &definition.parameters {
             let problem = match &parameter.from {
                 _ if parameter.default.is_some() || given.contains_key(name) => continue,
                 // These have their own error.
                 _ if ParameterKind::of(parameter) != ParameterKind::Plain => continue,
                 None => "this task starts by itself, so each parameter needs `default` or `from`",
-                Some(from) if lacks_event && from.starts_with("/event") => {
+                Some(from) if lacks_event && from.starts_with("/event") && part.has_schedule() => {
                     "a scheduled run has no event, so this parameter needs `default`"
+                }
+                Some(from) if lacks_event && from.starts_with("/event") => {
+                    "a run after other tasks has no event, so this parameter needs `default`"
+                }
+                Some(from) if lacks_tasks && from.starts_with("/tasks") => {
+                    "the runs of the other triggers have no predecessors, so this parameter needs `default`"
                 }
                 Some(_) => continue,
             };

@@ -69,7 +69,9 @@ pub fn errors_beside(task: &Value, unresolved: &[String], now: Timestamp) -> Vec
     let text = task.to_string();
     let Ok(node) = json::parse(text.as_bytes()) else { return Vec::new() };
     // Any other field may refer to the name of a step or of a predecessor.
-    let is_name = |it: &String| it.ends_with("/name") && it != "/name" || it.starts_with("/trigger/tasks");
+    let is_name = |it: &String| {
+        it.ends_with("/name") && it != "/name" || it.starts_with("/trigger/") && it.contains("/tasks")
+    };
     if unresolved.iter().any(is_name) {
         return Vec::new();
     }

@@ -200,6 +200,7 @@ pub(super) fn check(
     for (place, action) in placed_actions(&definition.action).filter(|(_, it)| it.workspace().is_none()) {
         if let Action::Process(process) = action
             && let Some(path) = process.subdirectory()
+            && !process.has_chosen_root()
         {
             errors.add(format!("{}{place}/directory", task.pointer), super::program::directory_error(path));
         }

@@ -128,6 +128,7 @@ pub fn expand(document: &mut Value) {
 
     expand_calls(document);
     pass_image_to_steps(document);
+    pass_interpreter_to_steps(document);
     for_task_and_steps(document, |fields| {
         move_text(fields, "if", "expression");
         match fields.get_mut("wait") {
@@ -304,6 +305,26 @@ fn pass_image_to_steps(task: &mut Value) {
     }
 }
 
+/// Gives a task's `interpreter` to each script of a step that does not choose its own.
+fn pass_interpreter_to_steps(task: &mut Value) {
+    let takes_it = |owner: &Value| {
+        owner["script"].as_str().is_some_and(|text| !text.starts_with("#!"))
+            && owner["uses"].is_null()
+            && owner["interpreter"].is_null()
+    };
+    if steps_of(task).any(|(_, step)| takes_it(step) || takes_it(&step["action"]))
+        && let Some(interpreter) = task.as_object_mut().and_then(|fields| fields.remove("interpreter"))
+    {
+        change_steps(task, &|step| {
+            if takes_it(step) {
+                step["interpreter"] = interpreter.clone();
+            } else if takes_it(&step["action"]) {
+                step["action"]["interpreter"] = interpreter.clone();
+            }
+        });
+    }
+}
+
 fn action_type(script: &Object) -> &'static str {
     if script.contains_key("image") { "container" } else { "process" }
 }
@@ -324,6 +345,18 @@ fn trigger_parts(task: &Value) -> Vec<String> {
         || vec!["/trigger".into()],
         |(at, parts)| (0..parts.len()).map(|it| format!("{at}/{it}")).collect(),
     )
+}
+
+/// The pointer of a task's `after` trigger, which may be in a list.
+#[must_use]
+pub fn after_pointer(task: &Value) -> Option<String> {
+    trigger_parts(task).into_iter().find(|part| task.pointer(part).is_some_and(|it| it["type"] == "after"))
+}
+
+/// The `tasks` of that trigger, as they are written.
+pub fn awaited_tasks(task: &Value) -> impl Iterator<Item = &str> {
+    let tasks = after_pointer(task).and_then(|after| task.pointer(&after)?["tasks"].as_array());
+    tasks.into_iter().flatten().filter_map(Value::as_str)
 }
 
 /// The calendars from which a task's schedules take their business days.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactWriter, AttemptOrder};
 use escapement_domain::execution::artifact;
+use escapement_domain::json::Json;
 use escapement_domain::task::parameter_kinds::{FILES_DIRECTORY, ParameterKind};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -89,6 +90,7 @@ pub(super) async fn prepare(
         let mut inputs = exchange.inputs(order).await?;
         plan_input = test_plan::take_input(&mut inputs);
         if has_inputs {
+            add_file_names(&mut inputs, order);
             write_inputs(inputs, program.directory, program.identity.run_as, transcript).await?;
         }
     }
@@ -114,6 +116,27 @@ pub(super) async fn prepare(
     Ok(Prepared { writer, splitter: Box::new(Splitter::new(plan, &order.action, program.directory)?) })
 }
 
+/// Puts the file of each parameter at the path that the attempt's values have for it. The cluster names only the parameter,
+/// because that is where agents of earlier releases expect the file.
+fn add_file_names(inputs: &mut [InputArtifact], order: &AttemptOrder) {
+    let mut document = None;
+    for input in inputs {
+        let Some(parameter) = parameter_of(&input.path) else { continue };
+        let values = document.get_or_insert_with(|| Json::parse(&order.values.as_ref()?.document));
+        let value = values.as_ref().and_then(|values| values.field("parameters")?.field(parameter));
+        if let Some(Json::Text(path)) = value
+            && let Some((_, name)) = path.rsplit_once('/')
+        {
+            input.path = format!("{}/{name}", input.path);
+        }
+    }
+}
+
+/// The parameter whose file has this path among the artifacts.
+fn parameter_of(path: &str) -> Option<&str> {
+    path.strip_prefix(FILES_DIRECTORY)?.strip_prefix('/')?.split('/').next()
+}
+
 /// Writes the artifacts of earlier steps into an attempt's directory. The program's user cannot enter that
 /// directory yet, so it cannot redirect the writes.
 async fn write_inputs(
@@ -130,7 +153,7 @@ async fn write_inputs(
     for input in inputs {
         let (path, is_optional) = (input.path.clone(), input.is_optional);
         let Err(error) = write_input(input, &root, run_as).await else { continue };
-        let file = match path.strip_prefix(FILES_DIRECTORY).and_then(|name| name.strip_prefix('/')) {
+        let file = match parameter_of(&path) {
             Some(name) => format!("the file of the parameter `{name}`"),
             None => format!("the artifact `{path}`"),
         };

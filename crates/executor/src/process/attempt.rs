@@ -8,9 +8,10 @@ use std::io;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use escapement_actors::ports::{Finished, OutputStream};
+use escapement_actors::ports::{AttemptOrder, Finished, OutputStream};
+use escapement_domain::limits::STEP_RESULTS_BYTES_MAX;
 use futures::FutureExt as _;
-use futures::future::select;
+use futures::future::{BoxFuture, join, select};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf, pipe};
@@ -119,11 +120,8 @@ impl<'a> Attempt<'a> {
         let Some((stdout, stderr)) = self.output.take() else {
             return failed("the program's output is not piped").into();
         };
-        let mut copying = Box::pin(futures::future::join(
-            transcript.copy(OutputStream::Stdout, stdout),
-            transcript.copy(OutputStream::Stderr, stderr),
-        ));
-        let mut copied = false;
+        let mut copying = copy_output(stdout, stderr, order, transcript);
+        let mut copied = None;
         let mut stopped = None;
         let mut written = Written::default();
         let mut alarm = Box::pin(tokio::time::sleep(left));
@@ -162,7 +160,7 @@ impl<'a> Attempt<'a> {
                     is_evicted = true;
                     self.send_stop(Duration::ZERO).await;
                 }
-                _ = &mut copying, if !copied => copied = true,
+                kept = &mut copying, if copied.is_none() => copied = Some(kept),
                 () = &mut splitting => {}
             }
         };
@@ -172,10 +170,11 @@ impl<'a> Attempt<'a> {
         }
         let writer = writer.filter(|_| !is_evicted && last.as_ref().is_some_and(GuardianMessage::is_exit));
         // No process holds the pipes any more, so they reach EOF soon.
-        if !copied && tokio::time::timeout(GUARDIAN_MARGIN, copying).await.is_err() {
-            transcript.system("the output pipes stayed open after the program exited");
+        if copied.is_none() {
+            copied = finish_copying(copying, transcript).await;
         }
         transcript.finish();
+        written.read_stdout(copied.as_deref(), last.as_ref(), order);
         program.explain_exit(last.as_ref(), transcript);
         let items = written.retry_items(order);
         let mut finished =
@@ -270,4 +269,26 @@ impl<'a> Attempt<'a> {
         }
         self.guardian.kill();
     }
+}
+
+/// Copies both streams to their ends. Returns standard output, if that is the result, up to a length that shows it too long.
+fn copy_output<'a>(
+    stdout: pipe::Receiver,
+    stderr: pipe::Receiver,
+    order: &AttemptOrder,
+    transcript: &'a Transcript,
+) -> BoxFuture<'a, Vec<u8>> {
+    let kept_bytes_max =
+        if order.action.extension().has_stdout_result { STEP_RESULTS_BYTES_MAX + 1 } else { 0 };
+    let stdout = transcript.copy_and_keep(OutputStream::Stdout, stdout, kept_bytes_max);
+    let stderr = transcript.copy_and_keep(OutputStream::Stderr, stderr, 0);
+    join(stdout, stderr).map(|(kept, _)| kept).boxed()
+}
+
+async fn finish_copying(copying: BoxFuture<'_, Vec<u8>>, transcript: &Transcript) -> Option<Vec<u8>> {
+    let kept = tokio::time::timeout(GUARDIAN_MARGIN, copying).await.ok();
+    if kept.is_none() {
+        transcript.system("the output pipes stayed open after the program exited");
+    }
+    kept
 }

@@ -36,8 +36,8 @@ pub(super) struct Written {
     pub(super) failed_line: Option<u32>,
     pub(super) usage: Option<Usage>,
     result: Option<String>,
-    /// Whether a script's result could not be stored.
-    is_result_lost: bool,
+    /// The error of an attempt whose result is required, and could not be stored.
+    result_error: Option<String>,
 }
 
 impl Written {
@@ -82,14 +82,37 @@ impl Written {
         }
     }
 
+    /// Makes standard output the result, if the action asks for that. `stdout` is `None` if its end was never reached.
+    pub(super) fn read_stdout(
+        &mut self,
+        stdout: Option<&[u8]>,
+        last: Option<&GuardianMessage>,
+        order: &AttemptOrder,
+    ) {
+        // The output of a program that has failed may end anywhere, also in the middle of a secret.
+        if !order.action.extension().has_stdout_result || !matches!(last, Some(GuardianMessage::Exited(0))) {
+            return;
+        }
+
+        let stdout = stdout.ok_or_else(|| "it was never closed".to_owned());
+        match stdout.and_then(|bytes| items::result_of_stdout(bytes, order.result_bytes_max)) {
+            Ok(result) => self.result = Some(result),
+            Err(error) => self.result_error = Some(format!("standard output cannot be the result: {error}")),
+        }
+    }
+
     fn read_result(&mut self, text: String, order: &AttemptOrder, transcript: &Transcript) {
+        if order.action.extension().has_stdout_result {
+            return transcript.system("the result file is not read, because the action has `result: stdout`");
+        }
+
         let is_script = order.action.script().is_some();
         let parse = |text: &str| items::result_of_program(text, order.result_bytes_max, is_script);
         match parse_file(parse, text, transcript) {
             Ok(result) => self.result = Some(result),
             Err(error) => {
                 transcript.system(format!("result not stored: {error}"));
-                self.is_result_lost = is_script;
+                self.result_error = is_script.then(|| items::INVALID_RESULT.to_owned());
             }
         }
     }
@@ -104,8 +127,8 @@ pub(super) fn end(
 ) -> AttemptEnd {
     let (message, class, result) = match last {
         // Later steps and alerts would take the missing result for a success.
-        Some(GuardianMessage::Exited(0)) if written.is_result_lost => {
-            (items::INVALID_RESULT.to_owned(), FailureClass::Other, None)
+        Some(GuardianMessage::Exited(0)) if let Some(error) = &written.result_error => {
+            (error.clone(), FailureClass::Other, None)
         }
         Some(GuardianMessage::Exited(code)) => {
             let result = format!(r#"{{"exit_code":{code}}}"#);

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use escapement_actors::ports::AttemptOrder;
 use escapement_domain::run_values::VARIABLE_PREFIX;
 use escapement_domain::task::action::{Action, ProcessAction};
+use escapement_domain::task::texts::INPUT_PREFIX;
 use escapement_domain::workflow::split::{COUNT_VARIABLE, INDEX_VARIABLE};
 use escapement_telemetry::traceparent;
 
@@ -77,6 +78,12 @@ pub(crate) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<
     }
     if order.action.extension().uses.is_some() {
         environment.insert("ESCAPEMENT_RESULT_BYTES_MAX".into(), order.result_bytes_max.to_string());
+        let names = order.action.env().into_iter().flatten().map(|(name, _)| name.as_str());
+        let names = names.filter(|name| !name.starts_with("ESCAPEMENT_") && !name.starts_with(INPUT_PREFIX));
+        environment.insert("ESCAPEMENT_ENV_NAMES".into(), Vec::from_iter(names).join(" "));
+        if let Some(grace) = order.action.kill_grace() {
+            environment.insert("ESCAPEMENT_KILL_GRACE_MS".into(), grace.0.to_string());
+        }
     }
     if order.execution.is_step() {
         environment.insert("ESCAPEMENT_ARTIFACTS".into(), text(&Launch::artifacts(directory)));

@@ -277,6 +277,9 @@ impl<'a> Program<'a> {
             }
             script::write(script, self.directory, seen_as)?;
             let mut file = Launch::script(seen_as);
+            if let Some(chosen) = &launch.chosen_directory {
+                script::add_python_path(&action.program, chosen, &mut launch.env);
+            }
             if let Some(workspace) = self.workspace.filter(|_| script::imports_beside_itself(&action.program))
             {
                 let seen = launch.stable_workspace.as_ref().map_or(workspace, |link| &link.path);

@@ -31,6 +31,8 @@ const VALUES_BYTES_MAX: usize = 512 * 1024;
 const SUBSTITUTED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The number of distinct audiences in one action. Each one costs a signature.
 const ID_TOKENS_MAX: usize = 32;
+/// The length of a working directory with its values, which is Linux's limit of a path.
+const DIRECTORY_BYTES_MAX: usize = 4_096;
 
 /// Why an action's references cannot be replaced.
 #[derive(Debug)]
@@ -224,6 +226,48 @@ impl<'a> Substitution<'a> {
             let place = if self.is_json_with_values(stdin) { Place::JsonInput } else { Place::Verbatim };
             self.apply(stdin, place)?;
         }
+        self.apply_to_directory(action)
+    }
+
+    /// A value cannot lead out of the part of `directory` that is written, or out of the workspace.
+    fn apply_to_directory(&self, action: &mut ProcessAction) -> Result<(), Refusal> {
+        let Some((written, values)) = action.directory.as_deref().zip(self.values) else { return Ok(()) };
+        let refusal = |problem: String| Refusal::of_value(format!("directory: {problem}"));
+
+        let mut path = String::new();
+        let mut end = 0;
+        for (range, placeholder) in self.placeholders(written) {
+            let Placeholder::Value(reference) = placeholder else { continue };
+            let text = match find(reference, values).map_err(Refusal::of_value)? {
+                value @ (Json::Text(text) | Json::Plain(text)) if *value != Json::null() => text.as_str(),
+                _ => "",
+            };
+            // An empty value would choose the directory that has those of all other values.
+            if text.is_empty() || text.contains('\0') || path.len() + text.len() > DIRECTORY_BYTES_MAX {
+                return Err(refusal(format!("`{}` is empty, or is not a part of a path", &written[range])));
+            }
+            path.extend([&written[end..range.start], text]);
+            end = range.end;
+        }
+        if end == 0 {
+            return Ok(());
+        }
+        path.push_str(&written[end..]);
+
+        let parents = |path: &str| path.split('/').filter(|part| *part == "..").count();
+        if parents(&path) > parents(written) {
+            return Err(refusal("a value cannot lead to `..`".into()));
+        }
+        if action.has_chosen_root() {
+            let has_workspace = action.extension.workspace.is_some();
+            if has_workspace && path.starts_with(['/', '~']) {
+                return Err(refusal(format!("`{written}` must be a path below the workspace")));
+            }
+            if !has_workspace && !path.starts_with('/') {
+                return Err(refusal(format!("`{written}` must be an absolute path")));
+            }
+        }
+        action.directory = Some(path);
         Ok(())
     }
 

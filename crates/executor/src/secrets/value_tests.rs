@@ -172,3 +172,40 @@ fn secrets_are_substituted_in_exactly_the_texts_that_are_checked_for_them() {
         });
     }
 }
+
+#[test]
+fn a_value_stays_below_the_written_part_of_a_directory() {
+    let chosen = |written: &str, value: Value, has_workspace: bool| {
+        let mut action = Action::Process(ProcessAction {
+            directory: Some(written.into()),
+            ..ProcessAction::new("/bin/ls")
+        });
+        action.change_extension(|it| it.workspace = has_workspace.then(Default::default));
+        match substituted(action, Some(json!({ "a": value }))) {
+            Ok(Action::Process(process)) => process.directory,
+            _ => None,
+        }
+    };
+
+    for (written, value, has_workspace, expected) in [
+        ("/srv/{{parameters.a}}/in", json!("x/y"), false, Some("/srv/x/y/in")),
+        ("~/{{parameters.a}}", json!(7), false, Some("~/7")),
+        ("/srv/{{secrets.a}}", json!(7), false, Some("/srv/{{secrets.a}}")),
+        ("{{parameters.a}}", json!("/srv"), false, Some("/srv")),
+        ("{{parameters.a}}", json!("web"), true, Some("web")),
+        ("{{parameters.a}}", json!("web"), false, None),
+        ("{{parameters.a}}", json!("/srv"), true, None),
+        ("{{parameters.a}}", json!("~"), true, None),
+        ("/srv/{{parameters.a}}", json!("x/../.."), false, None),
+        ("/srv/.{{parameters.a}}", json!("."), false, None),
+        ("/srv/{{parameters.a}}", json!(""), false, None),
+        ("/srv/{{parameters.a}}", json!(null), false, None),
+        ("/srv/{{parameters.a}}", json!(["x"]), false, None),
+    ] {
+        assert_eq!(
+            chosen(written, value.clone(), has_workspace).as_deref(),
+            expected,
+            "{written} with {value}"
+        );
+    }
+}

@@ -129,6 +129,32 @@ async fn an_http2_request_runs_to_its_end_after_its_client_gives_up() {
 }
 
 #[actix_web::test]
+async fn an_http2_stream_with_an_unread_body_is_not_reset_with_its_response() {
+    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    /// The headers of `POST http://x/api/events`, on a stream that stays open for a body.
+    const REQUEST: &[u8] = b"\0\0\x12\x01\x04\0\0\0\x01\x83\x86\x04\x0b/api/events\x01\x01x";
+    const DATA: u8 = 0;
+    const RESET: u8 = 3;
+    let node = TestNode::newest();
+    let server = start(&node, ([127, 0, 0, 1], 0).into()).expect("a free port");
+    let mut client = TcpStream::connect(server.addresses()[0]).await.expect("it listens");
+    let lingering = tokio::time::sleep(crate::server::LINGER / 2);
+    client.write_all(&[PREFACE_AND_SETTINGS, REQUEST].concat()).await.expect("sent");
+
+    let mut kinds = Vec::new();
+    while !kinds.contains(&RESET) {
+        let mut head = [0; 9];
+        client.read_exact(&mut head).await.expect("a frame");
+        let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+        client.read_exact(&mut payload).await.expect("its payload");
+        kinds.push(head[3]);
+    }
+    assert!(kinds.contains(&DATA) && futures::FutureExt::now_or_never(lingering).is_some(), "{kinds:?}");
+    drop(client);
+    server.stop().await;
+}
+
+#[actix_web::test]
 async fn a_silent_http2_client_is_disconnected() {
     const PART_OF_THE_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
     const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";

@@ -95,6 +95,7 @@ async fn the_quota_takes_a_unit_and_counts_uploads() {
         "{}",
         refused.text
     );
+    assert_eq!(refused.expect(422)["code"], "quota_reached");
 
     assert_eq!(put_quota(&api, "10GB").await.expect(200)["stored_bytes"], 10_000_000_000_u64);
     assert_eq!(put_quota(&api, "10 parsecs").await.problem(422, "invalid"), ["/stored_bytes"]);
@@ -111,7 +112,7 @@ async fn an_upload_holds_its_reservation_until_it_breaks_off_or_is_too_slow() {
             sender.unbounded_send(Ok(Bytes::from_static(b"x"))).expect("the request is open");
             assert!(timeout(Duration::from_secs(25), slow.as_mut()).await.is_err());
         }
-        upload(&api, &task, 2 * MIB).await.problem(422, "invalid");
+        upload(&api, &task, 2 * MIB).await.problem(422, "quota_reached");
 
         let last =
             if is_aborted { Err(PayloadError::Incomplete(None)) } else { Ok(Bytes::from_static(b"x")) };

@@ -10,7 +10,7 @@ const NAME_BYTES_MAX: usize = 255;
 /// A stored file. The whole object is the value of a parameter of `type: file`.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct UploadedFile {
-    /// The name that the execution shows.
+    /// The name that a program gets the file under.
     pub name: String,
     /// Its size.
     pub bytes: u64,

@@ -1,5 +1,8 @@
 //! Response types for approvals.
 
+use std::collections::BTreeMap;
+
+use escapement_documents::tasks::written_parameters;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::task::parameter_kinds::concealed;
 use escapement_service::workflows::approvals::{ApprovalReview, RecordedDecision, ReviewedArtifact};
@@ -49,8 +52,12 @@ pub struct Approval {
     #[schema(required = true)]
     pub expires_at: Option<String>,
     /// The run's parameters.
-    #[schema(value_type = std::collections::BTreeMap<String, serde_json::Value>)]
+    #[schema(value_type = BTreeMap<String, serde_json::Value>)]
     pub parameters: Box<RawValue>,
+    /// The approval's own parameters, each as its JSON Schema. A grant gives their values in `parameters`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, Object>)]
+    pub asks_for: BTreeMap<String, Box<RawValue>>,
     /// The artifacts of the steps before it and of their calls, ordered by step, item and path. Those of called tasks that
     /// you may not read are left out, but the digest covers them.
     pub artifacts: Vec<ApprovalArtifact>,
@@ -107,6 +114,10 @@ pub struct ApprovalDecision {
     pub digest: String,
     /// The `seq` of the decision's event, for `escapement audit prove`.
     pub audit_seq: u64,
+    /// The values of the approval's parameters, with their defaults, if it has any and was granted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<BTreeMap<String, serde_json::Value>>)]
+    pub parameters: Option<Box<RawValue>>,
 }
 
 impl From<ApprovalReview> for Approval {
@@ -126,6 +137,7 @@ impl From<ApprovalReview> for Approval {
             expires_at: approval.expires_at.map(|at| at.to_string()),
             task_name: approval.task_name,
             description: Some(approval.description).filter(|text| !text.is_empty()),
+            asks_for: written_parameters(&approval.rules.parameters),
             role: approval.rules.role,
             parameters: RawValue::from_string(concealed(&approval.parameters).into_owned())
                 .unwrap_or_default(),
@@ -155,7 +167,8 @@ impl From<ReviewedArtifact> for ApprovalArtifact {
 impl ApprovalDecision {
     /// The decision on an execution.
     pub fn of(execution: ExecutionId, recorded: RecordedDecision) -> Self {
-        let RecordedDecision { decision, approver, decided_at, comment, digest, audit_seq } = recorded;
+        let RecordedDecision { decision, approver, decided_at, comment, digest, audit_seq, parameters } =
+            recorded;
         Self {
             execution_id: execution.to_string(),
             decision,
@@ -164,6 +177,7 @@ impl ApprovalDecision {
             comment,
             digest,
             audit_seq,
+            parameters,
         }
     }
 }

@@ -44,13 +44,19 @@ fn a_literal_is_masked_in_the_text_and_the_output_and_its_mask_is_recognised() {
         (r#"curl -d "{\"password\":\"abc\"}""#, r#"curl -d "{\"password\":\"***\"}""#, "abc"),
         ("curl 'https://h/?token=abc&a=1'", "curl 'https://h/?token=***&a=1'", "abc"),
         ("cat <<EOF\n  password: hunter\nEOF", "cat <<EOF\n  password: ***\nEOF", "hunter"),
+        (r#"DB_PASSWORD = "hunter2" # old"#, r#"DB_PASSWORD = "***" # old"#, "hunter2"),
+        ("# if\npassword\t= 'hunter'\nrun()", "# if\npassword\t= '***'\nrun()", "hunter"),
+        ("connect(password = 'abc', port = 1)", "connect(password = '***', port = 1)", "abc"),
+        (r#"os.environ["PGPASSWORD"] = "abc""#, r#"os.environ["PGPASSWORD"] = "***""#, "abc"),
+        ("token: str = 'abc'", "token: str = '***'", "abc"),
+        (r#"python -c "self.token = 'abc'""#, r#"python -c "self.token = '***'""#, "abc"),
         ("send Bearer abc123", "send Bearer ***", "abc123"),
         ("psql --no-password postgres://u:a/b@db/app", "psql --no-password postgres://***@db/app", "a/b"),
         ("postgres://u:$e'c;r@t@db/a@b", "postgres://***@db/a@b", "$e'c;r@t"),
         (r#"X="$(git clone http://first@h:8/r)""#, r#"X="$(git clone http://***@h:8/r)""#, "first@h"),
     ] {
         assert_eq!(masked(script(written)), script(shown));
-        assert!(masked_values(&mut script(written)).contains(&value.to_owned()), "{written}");
+        assert!(masked_values(&mut script(written)).iter().any(|(_, it)| it == value), "{written}");
         assert!(has_mask(script(shown)) && !has_mask(script(written)), "{written}");
     }
 }
@@ -66,17 +72,30 @@ fn options_expansions_code_and_prose_are_no_credentials() {
         "psql postgres://$USER:$PW@db/app postgres://app@db/app ssh://deploy@host:22",
         r#"connect(password=password, token=os.environ["T"], headers={"token": token}); input("Password: ")"#,
         "echo 'Basic checks passed, invalid token: expired'; echo '*** done ***'; USE_TOKEN=true run",
+        "password = os.environ['PW']\ntoken = read_token()\nsecret = other\napi_key: string = key",
+        "password = 'pre' + rest\ntoken = 'a%s' % b\nsecret = 'a' if b else c\ntoken = 'a'.join(b)\ntoken = f'a{b}'",
+        "ok = password == 'abc'\nok = token != 'abc'\nok = token >= 'abc'\nok = token ==  'abc'",
+        r#"[ $TOKEN = "abc" ]; test $TOKEN = "abc"; SELECT 1 FROM t WHERE t.token = 'abc';"#,
+        r#"print("password = " + password + "", "token = ", token, "")"#,
         "https://h:8/@scope/name https://h/a@b https://h?to=a@b",
         "run --token={{secrets.t}} {{parameters.token}} {{ id_token: https://a.example }}",
         "https://u:{{secrets.p}}@h/",
     ] {
-        assert_eq!(masked_values(&mut script(text)), [""; 0], "{text}");
+        assert_eq!(masked_values(&mut script(text)), [], "{text}");
         assert!(!has_mask(script(text)), "{text}");
     }
 
     let env = [("USE_TOKEN", "true"), ("A_TOKEN", "Bearer {{parameters.token}}")];
     let mut dump = program(&["--no-password", "app", "--password", "--format", "custom"], &env);
-    assert_eq!(masked_values(&mut dump), [""; 0]);
+    assert_eq!(masked_values(&mut dump), []);
+}
+
+#[test]
+fn a_literal_is_named_only_by_what_a_viewer_sees() {
+    let args = ["export PGPASSWORD='a1'; run --api-key b2", "--token", "c3", "https://d4@h/"];
+    let names = masked_values(&mut program(&args, &[("CI_TOKEN", "hidden_secret=e5")]));
+    let names = Vec::from_iter(names.iter().filter_map(|(name, _)| name.strip_prefix("literal.")));
+    assert_eq!(names, ["PGPASSWORD", "api-key", "token", "args", "CI_TOKEN", "CI_TOKEN"]);
 }
 
 #[test]
@@ -106,7 +125,10 @@ fn a_step_has_its_declared_inputs_masked_and_never_its_script() {
     // No release stores the declarations of a standard step.
     let ssh = |key| step("ssh", &[], &[("INPUT_HOST", "ssh://deploy@h"), ("INPUT_KEY", key)]);
     assert_eq!(masked(ssh("first\nsecond")), ssh("***"));
-    assert_eq!(masked_values(&mut ssh("first\nsecond")), ["first\nsecond"]);
+    assert_eq!(
+        masked_values(&mut ssh("first\nsecond")),
+        [("literal.INPUT_KEY".into(), "first\nsecond".into())]
+    );
     assert_eq!(masked(ssh("{{secrets.key}}")), ssh("{{secrets.key}}"));
 
     let own =

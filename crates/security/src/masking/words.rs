@@ -19,6 +19,8 @@ const LOGIN_SCHEMES: [&str; 9] =
 const AUTHORIZATION_SCHEMES: [&str; 3] = ["Bearer ", "Basic ", "Token "];
 const SWITCHES: [&str; 8] = ["true", "false", "yes", "no", "on", "off", "none", "null"];
 const QUOTES: [&str; 3] = ["\\\"", "\"", "'"];
+/// The words after which `name = "value"` is a comparison.
+const CONDITIONS: [&str; 9] = ["if", "when", "where", "and", "or", "not", "test", "[", "[["];
 /// A longer run of letters is not a word of a sentence.
 const PROSE_WORD_BYTES_MAX: usize = 15;
 
@@ -35,6 +37,8 @@ pub(super) struct Found {
     pub(super) range: Range<usize>,
     /// The texts that would reveal it in output. A mask has none.
     pub(super) values: Vec<String>,
+    /// The name before it. The login of a URL has none.
+    pub(super) name: Option<String>,
 }
 
 /// How a name is joined to its value.
@@ -42,6 +46,8 @@ pub(super) struct Found {
 enum Form {
     /// `name=value`
     Assignment,
+    /// `name = "value"`
+    Statement,
     /// `--name value`
     Option,
     /// `name: value` at the start of a line, or a header.
@@ -68,14 +74,16 @@ pub(super) fn credentials_in(text: &str, login: UrlLogin) -> Vec<Found> {
         if scanner.rest().starts_with("://") {
             found.extend(scanner.url_login(name));
         } else if let Some(form) = scanner.separator(name, &text[..start]) {
-            found.extend(scanner.value(form));
+            let name = name.trim_start_matches('-');
+            found.extend(scanner.value(form).map(|it| Found { name: Some(name.to_owned()), ..it }));
         }
     }
     found
 }
 
 /// Whether a value turns something on or off, as in `USE_TOKEN=true`.
-pub(super) fn is_switch(value: &str) -> bool {
+#[must_use]
+pub fn is_switch(value: &str) -> bool {
     SWITCHES.iter().any(|word| word.eq_ignore_ascii_case(value))
 }
 
@@ -119,6 +127,39 @@ fn quoted<'a>(text: &'a str, quote: &str) -> Option<&'a str> {
     None
 }
 
+/// The right side of an assignment with a space beside its `=`. `after_name` may begin with the end of a subscript, as
+/// in `env["TOKEN"]`, or with a type.
+fn right_side(after_name: &str) -> Option<&str> {
+    let after_subscript = after_quote(after_name).and_then(|(_, rest)| rest.strip_prefix(']'));
+    let after_type = after_name.strip_prefix(": ").map(|it| it.trim_start_matches(char::is_alphabetic));
+    let rest = after_subscript.or(after_type.filter(|it| it.starts_with(" = "))).unwrap_or(after_name);
+
+    let value = rest.trim_start_matches([' ', '\t']).strip_prefix('=')?.trim_start_matches([' ', '\t']);
+    (value.len() + "=".len() < rest.len()).then_some(value)
+}
+
+/// Whether a text begins with a quoted string that is not part of a longer expression.
+fn is_whole_string(text: &str) -> bool {
+    let Some((quote, inside)) = after_quote(text) else { return false };
+    let Some(value) = quoted(inside, quote) else { return false };
+    let after = &inside[value.len() + quote.len()..];
+
+    // Another kind of quote ends the code, as in `python -c "token = 'a'"`.
+    let ends_code = after_quote(after).is_some_and(|(other, _)| other != quote);
+    let next = after.trim_start_matches([' ', '\t']);
+    ends_code
+        || next.is_empty()
+        || next.starts_with(['\n', '\r', '#', ';', ',', ')', '}'])
+        || next.starts_with("//")
+}
+
+/// Whether the text before a name ends with a word such as `WHERE`. The name may have a prefix such as `$` or `users.`.
+fn ends_with_condition(before: &str) -> bool {
+    let before = before.trim_end_matches(|it: char| !it.is_whitespace()).trim_end_matches([' ', '\t']);
+    let word = before.rsplit(char::is_whitespace).next().unwrap_or_default();
+    CONDITIONS.iter().any(|it| it.eq_ignore_ascii_case(word))
+}
+
 struct Scanner<'a> {
     text: &'a str,
     login: UrlLogin,
@@ -140,7 +181,7 @@ impl<'a> Scanner<'a> {
     /// Goes past the next `length` bytes, which are a credential or a mask.
     fn take(&mut self, length: usize, values: Vec<String>) -> Found {
         self.at += length;
-        Found { range: self.at - length..self.at, values }
+        Found { range: self.at - length..self.at, values, name: None }
     }
 
     fn url_login(&mut self, scheme: &str) -> Option<Found> {
@@ -185,7 +226,9 @@ impl<'a> Scanner<'a> {
         let rest = after_key.unwrap_or(self.rest());
         let is_scheme = ["Bearer", "Basic"].contains(&name) && rest.starts_with(' ');
 
-        let (form, value) = if let Some(value) = self.rest().strip_prefix('=') {
+        let (form, value) = if let Some(value) = right_side(self.rest()) {
+            (Form::Statement, value)
+        } else if let Some(value) = self.rest().strip_prefix('=') {
             (Form::Assignment, value)
         } else if let Some(value) = rest.strip_prefix(':') {
             let is_first =
@@ -215,7 +258,11 @@ impl<'a> Scanner<'a> {
             return None;
         };
 
-        if !is_scheme && !is_credential_name(name.trim_start_matches('-')) {
+        let follows_scheme = is_scheme && form == Form::Phrase;
+        if !follows_scheme && !is_credential_name(name.trim_start_matches('-')) {
+            return None;
+        }
+        if form == Form::Statement && (!is_whole_string(value) || ends_with_condition(before)) {
             return None;
         }
         self.go_to(value);

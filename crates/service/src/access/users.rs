@@ -32,7 +32,7 @@ pub struct DisabledUserView {
 }
 
 impl<'a> AccessService<'a> {
-    /// Disables a user in the caller's tenant, and suspends their API keys except for `kept_keys`.
+    /// Disables a user in the caller's tenant, and withdraws their API keys except for `kept_keys`.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -71,9 +71,8 @@ impl<'a> AccessService<'a> {
     }
 
     fn would_suspend(self, tenant: &str, subject: &Arc<str>, key: &str) -> bool {
-        let now = self.now();
         self.deps.machine.read(|replica| {
-            let is_known = |tenant| replica.security().keys_known_to(tenant, subject, now).contains(key);
+            let is_known = |tenant| replica.security().keys_known_to(tenant, subject).contains(key);
             Capability::KeySuspensions.is_in(replica.format())
                 && replica.tenant_number(tenant).is_some_and(is_known)
         })

@@ -93,7 +93,7 @@ impl<'a> DateService<'a> {
             Some((task.clone(), replica.calendars().named_by(task)))
         });
         let is_needed =
-            |(task, _): &(Task, _)| date.awaited.need == DateNeed::AllDue && task.rules.after.is_none();
+            |(task, _): &(Task, _)| date.awaited.need == DateNeed::AllDue && task.rules.chained().is_none();
         let Some((task, calendars)) = found.filter(is_needed) else { return Ok(false) };
 
         let timetable = Timetable::of(&task, calendars)?;

@@ -13,7 +13,6 @@ use escapement_domain::quota::{Quota, QuotaRequest};
 use escapement_domain::replica::CLUSTER_TENANT;
 use escapement_domain::shard::original_of;
 use escapement_domain::timer::TimerRequest;
-use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 use super::LimitService;
@@ -137,8 +136,6 @@ impl<'a> LimitService<'a> {
         if used < most {
             return Ok(());
         }
-        let detail =
-            format!("the tenant's quota is reached: its events use {used} of {most} bytes (stored_bytes)");
-        Err(ServiceError::Invalid { faults: vec![ValidationError { pointer: String::new(), detail }] })
+        Err(ServiceError::storage_quota(&format!("its events use {used} of {most} bytes (stored_bytes)")))
     }
 }

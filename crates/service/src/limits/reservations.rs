@@ -13,7 +13,6 @@ use std::time::Duration;
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::task::parameter_kinds::Upload;
-use escapement_formats::json::ValidationError;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -88,11 +87,10 @@ impl ReservedSpace {
     /// The error for a file that needs more than the quota has left.
     pub(crate) fn refusal(&self) -> ServiceError {
         let Usage { quota, events, files, reserved } = self.usage;
-        let detail = format!(
-            "the tenant's quota is reached: the file does not fit into {quota} bytes (stored_bytes), of which events use \
+        ServiceError::storage_quota(&format!(
+            "the file does not fit into {quota} bytes (stored_bytes), of which events use \
              {events}, uploaded files {files}, and uploads in progress {reserved}"
-        );
-        ServiceError::Invalid { faults: vec![ValidationError { pointer: String::new(), detail }] }
+        ))
     }
 
     fn announce(&self) {

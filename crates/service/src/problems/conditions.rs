@@ -9,6 +9,7 @@ use escapement_domain::incident::{Kind, Subject};
 use escapement_domain::replica::Replica;
 use escapement_security::Permission;
 
+use super::suspended_keys::suspended_keys;
 use super::{Problem, ProblemKind, ProblemService, Problems, Remedy};
 use crate::caller::Caller;
 use crate::notifications::describe_receiver;
@@ -68,6 +69,9 @@ impl ProblemService<'_> {
         self.list_alerts(caller, tenant, text, list).await;
         self.deps.machine.read(|replica| {
             list.items.extend(declined_jobs(caller, tenant, replica));
+            if sees_tenant(caller, Permission::ManageTokens) {
+                list.items.extend(suspended_keys(tenant, replica, self.now()));
+            }
             if sees_tenant(caller, Permission::Read) {
                 list.items.extend(self.failing_destinations(caller, tenant, replica));
                 list.items.extend(self.high_memory(caller, tenant, replica));

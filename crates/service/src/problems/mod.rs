@@ -14,6 +14,7 @@ mod left_out;
 mod onsets;
 mod recent;
 mod remedies;
+mod suspended_keys;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -54,6 +55,8 @@ pub enum ProblemKind {
     Memory,
     /// Another shard has not responded since this one started.
     Shard,
+    /// An API key is suspended.
+    Suspended,
     /// Workers keep handing back a task's jobs.
     Declined,
     /// Runs have waited too long for the same thing.
@@ -80,11 +83,12 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// Every kind.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Host,
         Self::Unreachable,
         Self::Memory,
         Self::Shard,
+        Self::Suspended,
         Self::Declined,
         Self::Waiting,
         Self::Blocked,
@@ -106,6 +110,7 @@ impl ProblemKind {
             Self::Unreachable => "unreachable",
             Self::Memory => "memory",
             Self::Shard => "shard",
+            Self::Suspended => "suspended",
             Self::Declined => "declined",
             Self::Waiting => "waiting",
             Self::Blocked => "blocked",

@@ -93,7 +93,7 @@ impl ProblemService<'_> {
         let definition = task.definition.open_definition().ok()?;
         let is_monitor =
             self.deps.machine.read(|replica| replica.monitors().get(task.tenant, task.id).is_some());
-        let source = match task.rules.after {
+        let source = match task.rules.chained() {
             _ if is_monitor => Source::Pings,
             Some(_) if definition.joins_by_date() => Source::JoinByDate,
             Some(_) => Source::Chain,

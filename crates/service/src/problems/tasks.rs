@@ -85,7 +85,7 @@ impl TaskScan {
         }
         let Some(task) = replica.task(tenant, id) else { return false };
 
-        let mut predecessors = task.rules.after.iter().flat_map(|after| &after.tasks);
+        let mut predecessors = task.rules.chained().into_iter().flat_map(|after| &after.tasks);
         let can_run = replica.open_executions_of(task).next().is_some()
             || task.phase() != Phase::Finished && predecessors.all(|it| self.can_run(tenant, *it, replica));
         self.can_run.insert(id, can_run);
@@ -100,7 +100,7 @@ impl TaskScan {
         caller: &Caller,
         replica: &Replica,
     ) -> Option<(String, Timestamp)> {
-        let after = task.rules.after.as_ref().filter(|after| after.tasks.len() > 1)?;
+        let after = task.rules.chained().filter(|after| after.tasks.len() > 1)?;
         if task.phase() != Phase::Active {
             return None;
         }

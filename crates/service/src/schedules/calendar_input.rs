@@ -3,12 +3,13 @@
 //! The domain crate defines the syntax of days, windows and zones. This module locates each error in the
 //! document.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use escapement_documents::tasks::{check_name, description};
 use escapement_domain::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
 use escapement_domain::schedule::calendar as domain;
-use escapement_domain::schedule::calendar::{Calendar, DatedWindow, Days, Window};
+use escapement_domain::schedule::calendar::{Calendar, DatedWindow, Days, NamedDays, Window};
 use escapement_formats::json::{
     Encode, Field, Node, ValidationError, ValidationErrors, read, request_body, shown,
 };
@@ -40,8 +41,9 @@ request_body! {
         /// zone applies, or UTC if the calendar is enforced.
         timezone: Option<String> = optional(timezone),
         /// Days and inclusive ranges of days. Without a year they recur every year, and weekdays such as `Sat` every week.
-        #[schema(max_items = 5000, example = json!(["2026-12-25", "2026-12-24/2027-01-01", "12-25"]))]
-        days: Vec<Days> as Vec<String> = optional(days) or Vec::new(),
+        /// A name in parentheses may follow each.
+        #[schema(max_items = 5000, example = json!(["2026-12-25", "2026-12-24/2027-01-01", "12-25 (Christmas Day)"]))]
+        days: Vec<NamedDays> as Vec<String> = optional(days) or Vec::new(),
         /// Weekly, daily or dated windows, with an exclusive end. A window may have its own time zone.
         #[schema(max_items = 200, example = json!(["Sat 22:00-Sun 04:00 Europe/Paris", "22:00-04:00", "2027-11-25T18:00/2027-11-30T06:00"]))]
         windows: Vec<AnyWindow> as Vec<String> = optional(windows) or Vec::new(),
@@ -53,7 +55,8 @@ request_body! {
 
 impl From<Calendar> for CalendarBody {
     fn from(calendar: Calendar) -> Self {
-        let Calendar { description, mode, timezone, days, windows, extension } = calendar;
+        let days = calendar.named_days();
+        let Calendar { description, mode, timezone, days: _, windows, extension } = calendar;
         let dated = extension.dated_windows.into_iter().map(AnyWindow::Dated);
         let windows = windows.into_iter().map(AnyWindow::Recurring).chain(dated).collect();
         Self { description, mode, timezone, days, windows, enforce: extension.is_enforced }
@@ -65,6 +68,10 @@ impl From<CalendarBody> for Calendar {
         let CalendarBody { description, mode, timezone, days, windows: all_windows, enforce } = body;
         let mut extension = CalendarExtension::default();
         extension.is_enforced = enforce;
+
+        let names = (0..).zip(&days).filter_map(|(position, entry)| Some((position, entry.name.clone()?)));
+        extension.day_names = names.collect::<BTreeMap<u32, String>>().into();
+        let days: Vec<Days> = days.iter().map(|entry| entry.days).collect();
         extension.has_weekdays = days.iter().any(Days::are_weekdays);
 
         let mut windows = Vec::new();
@@ -154,14 +161,14 @@ fn timezone(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> 
     zone_error(&name).map(|detail| errors.add(&field.pointer, detail)).map_or(Some(name), |()| None)
 }
 
-fn days(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Days>> {
+fn days(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<NamedDays>> {
     check_length(field, CALENDAR_DAYS_MAX, "days and ranges", errors)?;
-    each(field, errors, |_| None)
+    each(field, true, errors, |_| None)
 }
 
 fn windows(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<AnyWindow>> {
     check_length(field, CALENDAR_WINDOWS_MAX, "windows", errors)?;
-    each(field, errors, |window| {
+    each(field, false, errors, |window| {
         let (AnyWindow::Recurring(Window { timezone, .. }) | AnyWindow::Dated(DatedWindow { timezone, .. })) =
             window;
         timezone.as_deref().and_then(zone_error)
@@ -181,20 +188,27 @@ fn check_length(field: &Field<'_>, max: usize, what: &str, errors: &mut Validati
 /// Parses a list of strings, and checks each parsed value.
 fn each<T: FromStr<Err = String>>(
     field: &Field<'_>,
+    has_names: bool,
     errors: &mut ValidationErrors,
     error: impl Fn(&T) -> Option<String>,
 ) -> Option<Vec<T>> {
     let elements = field.elements(errors)?;
     let read = |element: Field<'_>| {
-        // An error quotes the text, so it is made from a short and printable copy.
+        // An error quotes the text, so it is made from a short and printable copy. It never quotes a name.
         let text = element.string(errors)?;
+        let quoted = if has_names { without_name(&text) } else { &text };
         let is_plain =
-            text.len() <= ELEMENT_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+            quoted.len() <= ELEMENT_BYTES_MAX && quoted.bytes().all(|byte| matches!(byte, b' '..=b'~'));
         let found = if is_plain { text } else { shown(&text) }.parse::<T>();
         let found = found.and_then(|found| error(&found).map_or(Ok(found), Err));
         found.map_err(|detail| errors.add(&element.pointer, detail)).ok()
     };
     Some(elements.into_iter().filter_map(read).collect())
+}
+
+/// An entry of `days` up to its name in parentheses.
+fn without_name(text: &str) -> &str {
+    text.split_once('(').filter(|_| text.ends_with(')')).map_or(text, |(days, _)| days)
 }
 
 /// The error for an invalid time zone name, if any.
@@ -260,6 +274,25 @@ mod tests {
         let sent_back =
             json!({ "name": "n", "version": 7, "updated_at": "then", "tasks": 0, "days": ["12-25"] });
         assert_eq!(errors_of(&sent_back), Vec::new());
+    }
+
+    #[test]
+    fn days_keep_their_names_within_limits() {
+        let days = json!(["Sat", "2027-12-24/2027-12-26 (Noël (fermé))", "01-01 (New Year's Day)"]);
+        let document = json!({ "days": days }).to_string();
+        let read = calendar(json::parse(document.as_bytes()).expect("JSON")).expect("valid");
+        assert_eq!(json!(CalendarBody::from(read))["days"], days);
+
+        let named = |bytes: usize| format!("12-25 ({})", "x".repeat(bytes));
+        for (days, detail) in [
+            (json!([named(129)]), "up to 128 bytes"),
+            (json!(["12-25 (a\nb)"]), "no control characters"),
+            (json!(vec![named(128); 1_025]), "bytes in the names of days"),
+            (json!(["12-25 12-26"]), "is not a day"),
+        ] {
+            let found = errors_of(&json!({ "days": days }));
+            assert!(found.len() == 1 && found[0].detail.contains(detail), "{found:?}");
+        }
     }
 
     #[test]

@@ -66,7 +66,9 @@ impl<'a> ScheduleService<'a> {
     ) -> Result<(CalendarView, bool), ServiceError> {
         caller.may(Permission::ManageCalendars)?;
         calendar_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        if calendar.extension.has_weekdays {
+        if !calendar.extension.day_names.is_empty() {
+            self.require(Capability::DayNames, "names of days, such as those from an iCalendar file").await?;
+        } else if calendar.extension.has_weekdays {
             self.require(Capability::BusinessDays, "weekdays in a calendar").await?;
         } else if calendar.extension != CalendarExtension::default() {
             self.require(Capability::StartRules, "enforced calendars and dated windows").await?;

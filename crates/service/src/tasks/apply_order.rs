@@ -58,8 +58,7 @@ impl PlannedState<'_> {
     fn after(&self, task: TaskId) -> Vec<TaskId> {
         let written = self.changes.get(&task).and_then(|(_, change)| change.definition());
         match written.map(|definition| &definition.trigger) {
-            Some(Trigger::After { tasks, .. }) => tasks.clone(),
-            Some(_) => Vec::new(),
+            Some(trigger) => trigger.awaited().to_vec(),
             None => {
                 let after = self.present(task).and_then(|task| task.rules.after.as_ref());
                 after.map_or_else(Vec::new, |after| after.tasks.to_vec())
@@ -113,7 +112,11 @@ impl PlannedState<'_> {
         let pointer = match &cycle[..] {
             [first, next, ..] => {
                 let place = self.after(*first).iter().position(|task| task == next).unwrap_or(0);
-                written(first).map(|(pointer, _)| format!("{pointer}/trigger/tasks/{place}"))
+                written(first).map(|(pointer, change)| {
+                    let is_list =
+                        change.definition().is_some_and(|it| matches!(it.trigger, Trigger::Schedules { .. }));
+                    format!("{pointer}{}", super::references::awaited_pointer(is_list, place))
+                })
             }
             _ => None,
         };

@@ -44,7 +44,7 @@ pub(crate) fn sealed_values(values: Values) -> Option<Sealed> {
 impl TaskService<'_> {
     /// Gives the jobs of a start without `date` the task's current business date. The state knows it for a task without a zone.
     pub(super) fn date_jobs(self, task: &Task, jobs: &mut [NewJob]) -> Result<(), ServiceError> {
-        let may_have_zone = task.rules.timing != Timing::Unscheduled || task.rules.after.is_some();
+        let may_have_zone = task.rules.timing != Timing::Unscheduled || task.rules.chained().is_some();
         if may_have_zone && self.deps.machine.supports(Capability::RunRoles) {
             let definition = task.definition.open_definition()?;
             let today =
@@ -200,7 +200,7 @@ impl TaskService<'_> {
     fn replace(self, task: &Task, work: &DateOfTask, job: &mut NewJob) -> Result<(), ValidationError> {
         let obstacle = if !work.has_occurrence {
             "the date has several occurrences; move one with `task move`"
-        } else if task.rules.after.is_some() {
+        } else if task.rules.chained().is_some() {
             "its predecessors start this occurrence; replace theirs"
         } else if task.phase() != Phase::Active {
             "the task is paused; resume it first"

@@ -3,6 +3,8 @@
 //! Invariant: a task gets only an owner who could save it. A person's roles are known only from their own token, so the new
 //! owner is the caller or an API key.
 
+use std::collections::BTreeSet;
+
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
@@ -17,6 +19,7 @@ use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 use super::TaskService;
+use super::references::TaskReferences;
 use super::view::TaskView;
 use crate::access::steps::StepUse;
 use crate::caller::Caller;
@@ -120,9 +123,19 @@ impl<'a> TaskService<'a> {
             return Err(refused([lacks("it is beyond the limits of the API key".into())]));
         }
 
+        // The later checks would call such a task missing, as they must when the key itself asks.
+        let access = self.access_service();
+        let hidden = TaskReferences::by(present).tasks().chain(present.awaited_tasks());
+        let hidden = BTreeSet::from_iter(hidden.filter(|other| !access.reaches_task(&next, *other)));
+        let names = Vec::from_iter(hidden.into_iter().filter_map(|other| access.visible_name(caller, other)));
+        if !names.is_empty() {
+            let unseen = |name| lacks(format!("it refers to the task `{name}`, which `{owner}` may not see"));
+            return Err(refused(names.into_iter().map(unseen)));
+        }
+
         let mut definition = Definition { author: None, ..present.clone() };
         // The caller must not make a task do what they could not have saved themselves.
-        let faults = self.access_service().refused_steps(caller, StepUse::Save, owner, &definition, "");
+        let faults = access.refused_steps(caller, StepUse::Save, owner, &definition, "");
         if !faults.is_empty() {
             return Err(refused(faults.into_iter().map(|it| format!("{}: {}", it.pointer, it.detail))));
         }

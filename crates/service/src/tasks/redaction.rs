@@ -11,14 +11,10 @@ use escapement_domain::event::Event;
 use escapement_domain::record::Hash;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::parameter_kinds::{MASK, ParameterKind};
-use escapement_domain::task::texts::{
-    Content, INPUT_PREFIX, References, Slot, Text, WORKSPACE, repository_user,
-};
-use escapement_domain::template::value_references;
+use escapement_domain::task::parameter_kinds::MASK;
+use escapement_domain::task::texts::{Content, References, Slot, Text, WORKSPACE};
 use escapement_formats::json::ValidationError;
 pub use escapement_security::credentials::is_credential_name;
-use escapement_security::credentials::{is_secret_header, is_secret_variable};
 use escapement_security::masking::{Searched, mask_document, visit_searched};
 use escapement_security::references;
 use reqwest::Url;
@@ -26,6 +22,7 @@ use serde_json::Value;
 
 const MASK_ADVICE: &str = "`***` stands in place of a credential; write the value, or `{{secrets.NAME}}`. If you mean \
                            asterisks, write another number of them";
+const PAYLOAD_ADVICE: &str = "external workers receive this unchanged: secrets are only substituted in http, process and container actions";
 /// Refused masks per task. Each error repeats the name of its header or variable, which may be long.
 const MASK_ERRORS_MAX: usize = 20;
 
@@ -182,39 +179,23 @@ fn is_named(text: &Text<'_>) -> bool {
     matches!(text.content, Content::Words | Content::Credential) && matches!(text.slot, Slot::Entry(_))
 }
 
-/// Returns a warning for each plaintext credential in a header, variable or URL, for each mask, and
-/// for a secret in a payload.
+/// Returns a warning for each text in which a credential is masked, for each mask, and for a secret in a payload.
 #[must_use]
 pub fn plaintext_warnings(action: &Action) -> Vec<String> {
-    warnings_with_secrets(action, &[])
-}
-
-/// As [`plaintext_warnings`], but a secret parameter counts as a secret.
-#[doc(hidden)]
-#[must_use]
-pub fn plaintext_warnings_of(definition: &Definition) -> Vec<String> {
-    warnings_with_secrets(
-        &definition.action,
-        &Vec::from_iter(ParameterKind::Secret.names(&definition.parameters)),
-    )
-}
-
-fn warnings_with_secrets(action: &Action, parameters: &[&String]) -> Vec<String> {
-    let is_secret =
-        |path: &[&str]| matches!(path, ["parameters", name] if parameters.iter().any(|it| it == name));
-    let has_secret = |text: &str| {
-        value_references(text).iter().any(|(_, it)| it.path().is_some_and(|path| is_secret(&path)))
-    };
-    let has_git_token = action.leaves().any(|leaf| leaf.workspace().is_some_and(|it| it.token.is_some()));
-    let has_inputs = action.leaves().any(|leaf| leaf.extension().uses.is_some());
     let mut warnings = Vec::new();
     let mut of_workspace = BTreeSet::new();
     visit_searched(&mut action.clone(), &mut |found| {
-        let plaintext =
-            plaintext_warning(&found, has_git_token, has_inputs).filter(|_| !has_secret(found.text.value));
-        let mask = has_mask(&found).then(|| format!("{}: {MASK_ADVICE}", found.text.pointer()));
-        for warning in plaintext.into_iter().chain(mask) {
-            if found.text.owner != WORKSPACE || of_workspace.insert(warning.clone()) {
+        let text = &found.text;
+        let findings = found.findings();
+        let details = [
+            findings.masked.map(|masked| plaintext_advice(text, &masked)),
+            findings.has_mask.then(|| MASK_ADVICE.into()),
+            (text.field == "payload" && !references(text.value).is_empty()).then(|| PAYLOAD_ADVICE.into()),
+        ];
+
+        for detail in details.into_iter().flatten() {
+            let warning = format!("{}: {detail}", text.pointer());
+            if text.owner != WORKSPACE || of_workspace.insert(warning.clone()) {
                 warnings.push(warning);
             }
         }
@@ -222,39 +203,21 @@ fn warnings_with_secrets(action: &Action, parameters: &[&String]) -> Vec<String>
     warnings
 }
 
-fn plaintext_warning(found: &Searched<'_>, has_git_token: bool, has_inputs: bool) -> Option<String> {
-    const ADVICE: &str = "this value is stored in plain text, in the task and in its events; store it encrypted with \
+fn plaintext_advice(text: &Text<'_>, masked: &str) -> String {
+    const ADVICE: &str = "is stored in plain text, in the task and in its events; store it encrypted with \
                           `escapement secret put NAME` and refer to it as {{secrets.NAME}}";
-    let text = &found.text;
-    let value = text.value.as_str();
-    let detail = match (text.content, text.slot) {
-        (Content::Url, _) if hidden_url(value).is_some() => ADVICE,
-        (Content::Credential, _) if found.findings().masked.is_some() => ADVICE,
-        (Content::Repository, _)
-            if !has_git_token && repository_user(value).is_some_and(|(user, _)| user != MASK) =>
-        {
-            "the user in this URL is stored in plain text, in the task, in its events and in each checkout; if it is a \
-             token, store it encrypted with `escapement secret put NAME` and write `token: \"{{secrets.NAME}}\"`"
-        }
-        (Content::Words, Slot::Entry(name))
-            if has_inputs && name.starts_with(INPUT_PREFIX) && hidden_url(value).is_some() =>
-        {
-            ADVICE
-        }
-        // A misspelt reference has its own warning.
-        (Content::Words, Slot::Entry(name))
-            if is_plaintext(value)
-                && !braces::opened(value).is_some_and(|rest| rest.starts_with("secrets.")) =>
-        {
-            let is_secret = if text.field == "headers" { is_secret_header } else { is_secret_variable };
-            is_secret(name).then_some(ADVICE)?
-        }
-        _ if text.field == "payload" && !references(value).is_empty() => {
-            "external workers receive this unchanged: secrets are only substituted in http, process and container actions"
-        }
-        _ => return None,
-    };
-    Some(format!("{}: {detail}", text.pointer()))
+    if text.content == Content::Repository {
+        return "the user or the query in this URL is stored in plain text, in the task, in its events and in each \
+                checkout; if it is a token, store it encrypted with `escapement secret put NAME` and write \
+                `token: \"{{secrets.NAME}}\"`"
+            .into();
+    }
+    if text.field == "script" {
+        // References are not substituted in a script.
+        let line = text.value.lines().zip(masked.lines()).take_while(|(a, b)| a == b).count() + 1;
+        return format!("line {line}: a credential {ADVICE} in `env`");
+    }
+    format!("{} {ADVICE}", if masked == MASK { "this value" } else { "a credential in this value" })
 }
 
 /// The strings of an action and of its steps that get secrets or ID tokens, each with its JSON Pointer.
@@ -277,6 +240,7 @@ pub fn texts_with_secrets(action: &Action) -> Vec<(String, String)> {
 #[cfg(test)]
 mod tests {
     use escapement_domain::task::action::{HttpAction, ProcessAction};
+    use escapement_domain::task::script::{InterpreterSource, Script};
     use escapement_domain::task::trigger::Trigger;
     use escapement_domain::workflow::{Step, StepWork};
 
@@ -354,7 +318,35 @@ mod tests {
         let sent = program(&["*** hi", "--password", "***", "--token", "***", "TOKEN=*** walk"]);
         let sent = restored(sent, &stored);
         assert_eq!(sent, program(&["*** hi", "--password", "b", "--token", "a", "TOKEN=*** walk"]));
-        assert_eq!(plaintext_warnings(&sent).len(), 1);
+        let masks = plaintext_warnings(&sent).into_iter().filter(|it| it.ends_with(MASK_ADVICE));
+        assert_eq!(masks.count(), 1);
+    }
+
+    #[test]
+    fn a_warning_comes_exactly_where_something_is_masked() {
+        let variable = |name: &str, value: &str| {
+            let env = [(name.into(), value.into())].into();
+            Action::Process(ProcessAction { env, ..ProcessAction::new("/bin/sh") })
+        };
+        let script = |text: &str| {
+            let mut action = Action::Process(ProcessAction::new("/bin/sh"));
+            action.change_extension(|it| it.script = Some(Script::new(text, InterpreterSource::Default)));
+            action
+        };
+        for (action, is_masked) in [
+            (variable("USE_TOKEN", "true"), false),
+            (variable("A_TOKEN", "{{parameters.token}}"), false),
+            (variable("PGPASSWORD", "postgres"), true),
+            (variable("DB", "postgres://app:hunter2@db/app"), true),
+            (script("export PGPASSWORD=$PW; psql"), false),
+            (script("export PGPASSWORD=hunter2; psql"), true),
+            (call("https://h/?token=hunter2", &[]), true),
+        ] {
+            assert_eq!(concealed(action.clone()) != action, is_masked, "{action:?}");
+            assert_eq!(plaintext_warnings(&action).len(), usize::from(is_masked), "{action:?}");
+        }
+        let warnings = plaintext_warnings(&script("cd /\nTOKEN=hunter2 run"));
+        assert!(warnings[0].starts_with("/action/script: line 2: "), "{warnings:?}");
     }
 
     #[test]

@@ -24,16 +24,19 @@ pub(crate) struct TaskReferences {
     business_calendars: (Vec<String>, &'static str),
     /// Its predecessors.
     awaited: Vec<TaskId>,
+    /// Whether its trigger is a list.
+    is_list: bool,
     /// The tasks that it calls, each with the pointer of the call.
     calls: Vec<(String, TaskId)>,
 }
 
+/// The pointer to a predecessor. A list of triggers can be written in two ways, so it is named as a whole.
+pub(super) fn awaited_pointer(is_list: bool, place: usize) -> String {
+    if is_list { "/trigger".into() } else { format!("/trigger/tasks/{place}") }
+}
+
 impl TaskReferences {
     pub(crate) fn by(definition: &Definition) -> Self {
-        let awaited = match &definition.trigger {
-            Trigger::After { tasks, .. } => tasks.clone(),
-            _ => Vec::new(),
-        };
         let own = definition.resources.iter().map(|(pool, share)| (String::new(), pool.clone(), *share));
         let of_steps = definition.action.steps().iter().flat_map(|step| {
             let shares = step.resources.iter();
@@ -47,9 +50,15 @@ impl TaskReferences {
                 escapement_documents::tasks::business_calendar_pointer(definition),
             ),
             resources: own.chain(of_steps).collect(),
-            awaited,
+            awaited: definition.trigger.awaited().to_vec(),
+            is_list: matches!(definition.trigger, Trigger::Schedules { .. }),
             calls,
         }
+    }
+
+    /// The tasks that it follows or calls.
+    pub(super) fn tasks(self) -> impl Iterator<Item = TaskId> {
+        self.awaited.into_iter().chain(self.calls.into_iter().map(|(_, task)| task))
     }
 
     /// Converts a rejection to validation errors of this task; empty if it concerns something else.
@@ -68,7 +77,7 @@ impl TaskReferences {
                 .find(|(_, called)| called == task)
                 .map(|(place, _)| format!("{place}/task"));
             Some(ValidationError {
-                pointer: awaited.map(|place| format!("/trigger/tasks/{place}")).or(called)?,
+                pointer: awaited.map(|place| awaited_pointer(self.is_list, place)).or(called)?,
                 detail,
             })
         };

@@ -9,7 +9,7 @@ use escapement_security::secrets_named;
 
 use super::TaskService;
 use super::hosts::host_warnings;
-use super::redaction::{plaintext_warnings_of, texts_with_secrets};
+use super::redaction::{plaintext_warnings, texts_with_secrets};
 use crate::caller::Caller;
 
 /// Warnings about missing secrets per task. Each repeats the name of its header or variable, which may be
@@ -18,8 +18,10 @@ const MISSING_SECRET_WARNINGS_MAX: usize = 20;
 
 /// The warnings about a definition. `node` has the tenant and the rules of the node that saves it.
 pub fn definition_warnings(definition: &Definition, node: Option<(&str, &ProcessRules)>) -> Vec<Warning> {
-    let found =
-        [named_warnings(definition, node), Lint::PlainCredential.each(plaintext_warnings_of(definition))];
+    let found = [
+        named_warnings(definition, node),
+        Lint::PlainCredential.each(plaintext_warnings(&definition.action)),
+    ];
     found.concat()
 }
 

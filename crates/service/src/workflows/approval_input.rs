@@ -1,8 +1,9 @@
 //! Validates decisions on approvals.
 
-use escapement_domain::limits::APPROVAL_COMMENT_BYTES_MAX;
+use escapement_domain::limits::{APPROVAL_COMMENT_BYTES_MAX, PARAMETERS_MAX};
 use escapement_domain::record::Hash;
-use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
+use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, raw, read, request_body};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 request_body! {
@@ -14,6 +15,9 @@ request_body! {
         comment: Option<String> = optional(read::line(APPROVAL_COMMENT_BYTES_MAX)),
         /// The `digest` of the approval as it was reviewed. If the approval has another, the request is refused.
         digest: Option<String> = optional(digest),
+        /// Values for the parameters that the approval `asks_for`. Omitted ones get their defaults. A rejection has none.
+        #[schema(value_type = Option<std::collections::BTreeMap<String, serde_json::Value>>)]
+        parameters: Option<Box<RawValue>> = optional(values),
     }
 }
 
@@ -22,6 +26,8 @@ request_body! {
 pub struct DecisionInput {
     pub(super) comment: Option<String>,
     pub(super) digest: Option<Hash>,
+    /// An object that is not yet checked against the approval.
+    pub(super) parameters: Option<Box<RawValue>>,
 }
 
 /// Parses the optional body of a decision.
@@ -31,7 +37,14 @@ pub struct DecisionInput {
 pub fn decision(node: Option<Node<'_>>) -> Result<DecisionInput, Vec<ValidationError>> {
     let Some(node) = node else { return Ok(DecisionInput::default()) };
     let body = read::document(node, WantedDecision::read)?;
-    Ok(DecisionInput { comment: body.comment, digest: body.digest.and_then(|digest| digest.parse().ok()) })
+    let digest = body.digest.and_then(|digest| digest.parse().ok());
+    Ok(DecisionInput { comment: body.comment, digest, parameters: body.parameters })
+}
+
+/// An empty object counts as omitted.
+fn values(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Box<RawValue>> {
+    let entries = field.entries_up_to(PARAMETERS_MAX, "parameters", errors)?;
+    if entries.is_empty() { None } else { raw(field.node.text()) }
 }
 
 fn digest(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {

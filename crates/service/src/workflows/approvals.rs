@@ -4,28 +4,33 @@
 //! a retry of the run creates a new execution. So the digest can be compared before the decision is proposed. The one exception
 //! is an upgrade to the format in which it also covers the artifacts of calls; a proof accepts both digests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_documents::tasks::approval_values;
 use escapement_domain::approval::{CoveredArtifact, artifacts_digest};
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::execution::state::{Execution, Occurrence};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::json::Json;
 use escapement_domain::record::Hash;
 use escapement_domain::replica::Replica;
 use escapement_domain::response::Rejection;
+use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::{
-    Approval, ApprovalDecision, ApprovalSubject, Plan, When, WorkflowRejection, WorkflowRequest,
+    Approval, ApprovalDecision, ApprovalSubject, KeptStep, Plan, When, WorkflowRejection, WorkflowRequest,
 };
-use escapement_formats::json::shown;
+use escapement_formats::json::{self, ValidationError, shown};
 use escapement_security::{Permission, Role};
 use serde::Deserialize;
+use serde_json::value::RawValue;
 
 use super::WorkflowService;
 use super::approval_input::DecisionInput;
@@ -71,6 +76,17 @@ pub struct RecordedDecision {
     pub digest: String,
     /// The position of the decision's record in the tenant's hash chain.
     pub audit_seq: u64,
+    /// The values of the approval's parameters, if it has any and was granted.
+    pub parameters: Option<Box<RawValue>>,
+}
+
+impl RecordedDecision {
+    /// Whether it has each of these values.
+    fn has_values(&self, given: &RawValue) -> bool {
+        let Some(Json::Object(given)) = Json::parse(given.get()) else { return false };
+        let recorded = self.parameters.as_ref().and_then(|values| Json::parse(values.get()));
+        recorded.is_some_and(|it| given.iter().all(|(name, value)| it.field(name) == Some(value)))
+    }
 }
 
 /// An approval that waits for a decision.
@@ -92,7 +108,7 @@ pub struct WaitingApproval {
     pub description: String,
     /// The run's title.
     pub title: Option<Arc<str>>,
-    /// Who may decide.
+    /// Who may decide, and the parameters that they give.
     pub rules: Approval,
     /// Who started or retried the run.
     pub requesters: Vec<Arc<str>>,
@@ -155,10 +171,8 @@ impl WaitingApproval {
             .filter_map(|grant| grant.role.clone());
         let mut approver_roles = vouched_roles(replica, &caller.principal);
         approver_roles.extend(granted);
-        if replica
-            .security()
-            .is_disabled(open.tenant, replica.security().person_behind(open.tenant, &subject))
-        {
+        let holders = replica.security().current_holders(open.tenant, &subject);
+        if holders.iter().any(|person| replica.security().is_disabled(open.tenant, person)) {
             approver_roles.clear();
         }
         Some(Self {
@@ -179,7 +193,7 @@ impl WaitingApproval {
             tenant: open.tenant,
             stored_task: task.clone(),
             approver_roles,
-            is_own_request: replica.is_requester(open.tenant, state.requesters(), &subject),
+            is_own_request: replica.is_requester(run, &subject),
             limited_reader: caller.is_limited().then(|| Box::new(caller.clone())),
             position,
             plan: state.plan().clone(),
@@ -277,6 +291,34 @@ fn recorded_decision(
     Ok(recorded)
 }
 
+/// Refuses a retry that asks for an approval's values again, but keeps a step that has used the old ones.
+pub(super) fn check_kept_readers(
+    plan: &Plan,
+    renewed: &BTreeSet<u16>,
+    ended: &[KeptStep],
+    repeated: &BTreeSet<usize>,
+) -> Result<(), ServiceError> {
+    // A repeated matrix keeps the items that have succeeded.
+    let is_kept = |it: &&KeptStep| !repeated.contains(&usize::from(it.step)) || !it.succeeded.is_empty();
+    for position in renewed.iter().map(|step| usize::from(*step)) {
+        let approval = &plan.steps[position];
+        if approval.step.approval().is_none_or(|it| it.parameters.is_empty()) {
+            continue;
+        }
+        let mut kept = ended.iter().filter(is_kept).map(|it| &plan.steps[usize::from(it.step)]);
+        if let Some(reader) =
+            kept.find(|it| it.action_reads.contains(&position) || it.decision_reads.contains(&position))
+        {
+            let reason = format!(
+                "cannot retry the run: the approval `{0}` would ask for its values again, but step `{1}` has used the old ones. Repeat both with `--from {0}`",
+                approval.name, reader.name
+            );
+            return Err(ServiceError::Unprepared { reason });
+        }
+    }
+    Ok(())
+}
+
 impl<'a> WorkflowService<'a> {
     /// Whether an execution is an approval that nobody has decided yet.
     #[must_use]
@@ -344,6 +386,31 @@ impl<'a> WorkflowService<'a> {
         Err(NOT_WAITING.into())
     }
 
+    /// The parameters that give the texts of a form their types. After the decision, the recorded values stand for them, as
+    /// defaults, so that the form can be sent again.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn approval_parameters(
+        self,
+        caller: &Caller,
+        id: ExecutionId,
+    ) -> Result<BTreeMap<String, Parameter>, ServiceError> {
+        match self.review_approval(caller, id).await {
+            Err(ServiceError::Rejected(Rejection::Workflow(WorkflowRejection::NoApproval, _))) => {}
+            review => return Ok(review?.approval.rules.parameters),
+        }
+        let row = self.execution_service().execution(caller, id).await?;
+        let result = row.result_text().and_then(Json::parse);
+        let Some(Json::Object(values)) = result.as_ref().and_then(|it| it.field("parameters")) else {
+            return Ok(BTreeMap::new());
+        };
+        let parameter =
+            |value: &Json| Parameter { schema: "{}".into(), default: Some(value.to_string()), from: None };
+        Ok(values.iter().map(|(name, value)| (name.clone(), parameter(value))).collect())
+    }
+
     /// Grants or rejects an approval.
     ///
     /// # Errors
@@ -356,14 +423,44 @@ impl<'a> WorkflowService<'a> {
         is_granted: bool,
         input: DecisionInput,
     ) -> Result<RecordedDecision, ServiceError> {
-        let row = match self.propose_decision(caller, id, is_granted, &input).await {
-            Ok(index) => self.task_service().recorded_execution(caller, index, id).await?,
+        if !is_granted && input.parameters.is_some() {
+            let detail = "a rejection has no values; leave them out".into();
+            return Err(ServiceError::Invalid {
+                faults: vec![ValidationError { pointer: "/parameters".into(), detail }],
+            });
+        }
+        let (row, repeated_values) = match self.propose_decision(caller, id, is_granted, &input).await {
+            Ok(index) => (self.task_service().recorded_execution(caller, index, id).await?, None),
             Err(ServiceError::Rejected(Rejection::Workflow(WorkflowRejection::NoApproval, _))) => {
-                self.execution_service().execution(caller, id).await?
+                (self.execution_service().execution(caller, id).await?, input.parameters)
             }
             Err(error) => return Err(error),
         };
-        recorded_decision(&row, caller, is_granted, input.digest)
+
+        let recorded = recorded_decision(&row, caller, is_granted, input.digest)?;
+        // Other values are another decision, and a success would say that the run uses them.
+        if repeated_values.is_some_and(|given| !recorded.has_values(&given)) {
+            return Err(ApprovalError::Decided(Box::new(recorded)).into());
+        }
+        Ok(recorded)
+    }
+
+    /// Validates the values of a grant, in the pool because a schema can have patterns.
+    async fn values_of_grant(
+        self,
+        caller: &Caller,
+        approval: Approval,
+        given: Option<Box<RawValue>>,
+    ) -> Result<Option<Sealed>, ServiceError> {
+        if approval.parameters.is_empty() && given.is_none() {
+            return Ok(None);
+        }
+        let checked = self.offload(caller.tenant(), move |_| {
+            let given = given.as_ref().map(|given| json::parse(given.get().as_bytes())).transpose();
+            let invalid = |detail| vec![ValidationError { pointer: "/parameters".into(), detail }];
+            approval_values(&approval.parameters, given.map_err(|error| invalid(error.to_string()))?)
+        });
+        checked.await.map_err(|faults| ServiceError::Invalid { faults })
     }
 
     /// Returns the log index of the decision.
@@ -382,9 +479,20 @@ impl<'a> WorkflowService<'a> {
         if input.digest.is_some_and(|digest| digest != review.subject.digest()) {
             return Err(ApprovalError::DigestMismatch.into());
         }
+        let parameters = if is_granted {
+            self.values_of_grant(caller, review.approval.rules, input.parameters.clone()).await?
+        } else {
+            None
+        };
+
         let comment = input.comment.as_deref().map(Arc::from);
-        let decision =
-            ApprovalDecision { execution: id, is_granted, comment, artifacts: review.subject.artifacts };
+        let decision = ApprovalDecision {
+            execution: id,
+            is_granted,
+            comment,
+            artifacts: review.subject.artifacts,
+            parameters,
+        };
         let request = Request::Workflow(WorkflowRequest::Decide(decision), Since);
         Ok(self.execute(caller, Intent::Shared(request)).await?.index)
     }

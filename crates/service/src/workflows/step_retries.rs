@@ -365,6 +365,7 @@ impl<'a> WorkflowService<'a> {
             let renewed =
                 self.renewed_approvals((run, &plan, &steps), &repeated, has_other_subject, &ended).await?;
             if !renewed.is_empty() {
+                super::approvals::check_kept_readers(&plan, &renewed, &ended, &repeated)?;
                 // Without the results that its condition reads, an approval would be waived.
                 let approvals = renewed.iter().map(|step| &plan.steps[usize::from(*step)]);
                 read.extend(approvals.flat_map(|it| it.action_reads.iter().chain(&it.decision_reads)));

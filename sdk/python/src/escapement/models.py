@@ -41,15 +41,17 @@ ApiKey = TypedDict("ApiKey", {"calls": list[str], "created_at": str, "created_by
     "overlap_until": NotRequired[str | None], "queues": list[str], "roles": list[str],
     "rotated_at": NotRequired[str | None], "rotated_by": NotRequired[str | None],
     "suspended_with": NotRequired[list[str]], "unconfirmed": NotRequired[bool]})
-Approval = TypedDict("Approval", {"artifacts": "list[ApprovalArtifact]", "description": NotRequired[str | None],
-    "digest": str, "digests": "ApprovalDigests", "expires_at": str | None, "hold": NotRequired["TaskHold"], "id": str,
+Approval = TypedDict("Approval", {"artifacts": "list[ApprovalArtifact]",
+    "asks_for": NotRequired[dict[str, dict[str, Any]]], "description": NotRequired[str | None], "digest": str,
+    "digests": "ApprovalDigests", "expires_at": str | None, "hold": NotRequired["TaskHold"], "id": str,
     "later_steps": list[str], "not_requester": bool, "parameters": dict[str, Any], "requested_at": str,
     "requesters": list[str], "role": str | None, "run_id": str, "run_number": NotRequired[int | None], "step": str,
     "task_id": str, "task_name": str, "task_version": int, "title": NotRequired[str | None]})
 ApprovalArtifact = TypedDict("ApprovalArtifact", {"execution_id": str, "item": int | None, "path": str, "sha256": str,
     "step": str})
 ApprovalDecision = TypedDict("ApprovalDecision", {"approver": str, "audit_seq": int, "comment": str | None,
-    "decided_at": str, "decision": str, "digest": str, "execution_id": str, "hold": NotRequired["TaskHold"]})
+    "decided_at": str, "decision": str, "digest": str, "execution_id": str, "hold": NotRequired["TaskHold"],
+    "parameters": NotRequired[dict[str, Any] | None]})
 ApprovalDigests = TypedDict("ApprovalDigests", {"artifacts": str, "definition": str, "parameters": str})
 Artifact = TypedDict("Artifact", {"attempt": int, "bytes": int, "executable": bool, "execution_id": str,
     "expires_at": str | None, "item": int | None, "junit": bool, "latest": bool, "link": NotRequired[str | None],
@@ -129,8 +131,9 @@ ContainerAction = TypedDict("ContainerAction", {"artifacts": NotRequired[list[st
     "image": str, "interpreter": NotRequired[list[str]], "junit": NotRequired[str | None],
     "kill_grace": NotRequired[str | None], "kubernetes": NotRequired["KubernetesJob | None"],
     "limits": NotRequired["Limits"], "mounts": NotRequired["list[ContainerMount]"], "path": NotRequired[list[str]],
-    "pull": NotRequired["ImagePull"], "script": NotRequired[str | None], "secrets_in_artifacts": NotRequired[list[str]],
-    "type": Literal['container'], "uses": NotRequired[str | None], "with": NotRequired[dict[str, Any] | None]})
+    "pull": NotRequired["ImagePull"], "result": NotRequired["ResultSource | None"], "script": NotRequired[str | None],
+    "secrets_in_artifacts": NotRequired[list[str]], "type": Literal['container'], "uses": NotRequired[str | None],
+    "with": NotRequired[dict[str, Any] | None]})
 ContainerMount = TypedDict("ContainerMount", {"read_only": NotRequired[bool], "source": str, "target": str})
 Counts = TypedDict("Counts", {"counts": dict[str, int], "lateness_p50_ms": int | None, "lateness_p99_ms": int | None,
     "pending_timers": NotRequired[int], "queue_depth": int, "running": int, "workers": int})
@@ -309,10 +312,11 @@ ListAlert = TypedDict("ListAlert", {"items": "list[Alert]", "next_cursor": NotRe
 ListApiKey = TypedDict("ListApiKey", {"items": "list[ApiKey]", "next_cursor": NotRequired[str | None]})
 ListApproval = TypedDict("ListApproval", {"items": "list[ListApprovalItems]", "next_cursor": NotRequired[str | None]})
 ListApprovalItems = TypedDict("ListApprovalItems", {"artifacts": "list[ApprovalArtifact]",
-    "description": NotRequired[str | None], "digest": str, "digests": "ApprovalDigests", "expires_at": str | None,
-    "id": str, "later_steps": list[str], "not_requester": bool, "parameters": dict[str, Any], "requested_at": str,
-    "requesters": list[str], "role": str | None, "run_id": str, "run_number": NotRequired[int | None], "step": str,
-    "task_id": str, "task_name": str, "task_version": int, "title": NotRequired[str | None]})
+    "asks_for": NotRequired[dict[str, dict[str, Any]]], "description": NotRequired[str | None], "digest": str,
+    "digests": "ApprovalDigests", "expires_at": str | None, "id": str, "later_steps": list[str], "not_requester": bool,
+    "parameters": dict[str, Any], "requested_at": str, "requesters": list[str], "role": str | None, "run_id": str,
+    "run_number": NotRequired[int | None], "step": str, "task_id": str, "task_name": str, "task_version": int,
+    "title": NotRequired[str | None]})
 ListArtifact = TypedDict("ListArtifact", {"items": "list[Artifact]", "next_cursor": NotRequired[str | None]})
 ListBackfill = TypedDict("ListBackfill", {"items": "list[Backfill]", "next_cursor": NotRequired[str | None]})
 ListBreaker = TypedDict("ListBreaker", {"items": "list[Breaker]", "next_cursor": NotRequired[str | None]})
@@ -448,7 +452,8 @@ ProblemRemedy = TypedDict("ProblemRemedy", {"command": str, "purpose": str})
 ProcessAction = TypedDict("ProcessAction", {"args": NotRequired[list[str]], "artifacts": NotRequired[list[str]],
     "credentials": NotRequired[list[str]], "directory": NotRequired[str | None], "env": NotRequired[dict[str, str]],
     "interpreter": NotRequired[list[str]], "junit": NotRequired[str | None], "kill_grace": NotRequired[str | None],
-    "limits": NotRequired["Limits"], "path": NotRequired[list[str]], "program": str, "script": NotRequired[str | None],
+    "limits": NotRequired["Limits"], "path": NotRequired[list[str]], "program": str,
+    "result": NotRequired["ResultSource | None"], "script": NotRequired[str | None],
     "secrets_in_artifacts": NotRequired[list[str]], "stdin": NotRequired[str | None], "type": Literal['process'],
     "user": NotRequired[str | None], "uses": NotRequired[str | None], "with": NotRequired[dict[str, Any] | None]})
 ProgramChannel = TypedDict("ProgramChannel", {"args": NotRequired[list[str]], "program": str,
@@ -545,7 +550,7 @@ Step = TypedDict("Step", {"after": list[str], "called_execution_id": NotRequired
     "needs": list[str], "reason": str | None, "started_at": str | None, "status": "Status | None", "task_id": str,
     "task_name": str | None})
 StepApproval = TypedDict("StepApproval", {"expires": NotRequired[str | None], "not_requester": NotRequired[bool],
-    "role": NotRequired[str | None]})
+    "parameters": NotRequired[dict[str, dict[str, Any]]], "role": NotRequired[str | None]})
 StepCall = TypedDict("StepCall", {"parameters": NotRequired[dict[str, Any]], "task": str})
 StepPoll = TypedDict("StepPoll", {"every": str, "fail_if": NotRequired[str | None], "until": NotRequired[str | None],
     "within": str})
@@ -673,7 +678,8 @@ WantedAgentLabels = TypedDict("WantedAgentLabels", {"labels": dict[str, str]})
 WantedApiKey = TypedDict("WantedApiKey", {"calls": NotRequired[list[str]], "expires_in": NotRequired[str | None],
     "host_labels": NotRequired[dict[str, str]], "labels": NotRequired[dict[str, str]], "name": str,
     "queues": NotRequired[list[str]], "roles": list[str]})
-WantedDecision = TypedDict("WantedDecision", {"comment": NotRequired[str | None], "digest": NotRequired[str | None]})
+WantedDecision = TypedDict("WantedDecision", {"comment": NotRequired[str | None], "digest": NotRequired[str | None],
+    "parameters": NotRequired[dict[str, Any] | None]})
 WantedDrain = TypedDict("WantedDrain", {"reason": NotRequired[str | None], "until": NotRequired[str | None]})
 WantedGrant = TypedDict("WantedGrant", {"labels": dict[str, str], "role": str, "subject": str})
 WantedJoinToken = TypedDict("WantedJoinToken", {"expires": NotRequired[str | None],
@@ -700,6 +706,7 @@ WorkflowStep = TypedDict("WorkflowStep", {"action": NotRequired["StepAction | No
     "when": NotRequired["StepWhen"], "workspace": NotRequired["StepWorkspace | None"]})
 
 Completion: TypeAlias = Literal['response', 'callback']
+ResultSource: TypeAlias = Literal['file', 'stdout']
 Operation: TypeAlias = Literal['noop', 'housekeeping', 'backup', 'report']
 ImagePull: TypeAlias = Literal['missing', 'always', 'never']
 StepAction: TypeAlias = (HttpAction | ProcessAction | QueueAction | BuiltinAction | ContainerAction)

@@ -1173,8 +1173,8 @@ export interface paths {
         put?: never;
         /**
          * Disables a user by the `sub` of their tokens. Their tokens are rejected, and occurrences of the tasks they
-         *     own are skipped. `GET /api/owners/{name}/tasks` lists those tasks. The API keys that they have created or rotated are
-         *     suspended, except for `keep_keys`; the tasks of those keys go on.
+         *     own are skipped. `GET /api/owners/{name}/tasks` lists those tasks. The API keys whose current secret they have got are
+         *     suspended, and their earlier secrets of other keys end, except for `keep_keys`. The tasks of those keys go on.
          * @description Requires `tokens.manage` (granted by the role `admin`).
          */
         post: operations["disable_user"];
@@ -4276,6 +4276,10 @@ export interface components {
              *     you may not read are left out, but the digest covers them.
              */
             artifacts: components["schemas"]["ApprovalArtifact"][];
+            /** @description The approval's own parameters, each as its JSON Schema. A grant gives their values in `parameters`. */
+            asks_for?: {
+                [key: string]: Record<string, unknown>;
+            };
             /** @description The step's description, if it has one. */
             description?: string | null;
             /** @description One digest of the definition, the parameters and the artifacts. Send it with the decision. */
@@ -4375,6 +4379,10 @@ export interface components {
             execution_id: string;
             /** @description Present if the run would wait for it after the approval. Lists omit it. */
             hold?: components["schemas"]["TaskHold"];
+            /** @description The values of the approval's parameters, with their defaults, if it has any and was granted. */
+            parameters?: {
+                [key: string]: unknown;
+            } | null;
         };
         /** @description SHA-256 digests of the parts of an approval. */
         ApprovalDigests: {
@@ -4857,10 +4865,11 @@ export interface components {
         CalendarDefinition: {
             /**
              * @description Days and inclusive ranges of days. Without a year they recur every year, and weekdays such as `Sat` every week.
+             *     A name in parentheses may follow each.
              * @example [
              *       "2026-12-25",
              *       "2026-12-24/2027-01-01",
-             *       "12-25"
+             *       "12-25 (Christmas Day)"
              *     ]
              */
             days?: string[];
@@ -5154,12 +5163,13 @@ export interface components {
             path?: string[];
             /** @description When the image is downloaded. Default: `missing`. */
             pull?: components["schemas"]["ImagePull"];
+            result?: components["schemas"]["ResultSource"] | null;
             /**
              * @description A script to run. It is not a template. Its first line or `interpreter` chooses what runs it. Default: `bash`,
              *     which stops at the first failure, and at a variable that nothing sets.
              */
             script?: string | null;
-            /** @description The secrets that its artifacts may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused. */
+            /** @description The secrets that its artifacts may contain: their names, `parameters.NAME`, `literal.NAME` or `id_token`. A file with another one is refused. */
             secrets_in_artifacts?: string[];
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -6209,7 +6219,7 @@ export interface components {
             junit?: boolean;
             /** @description The HTTP method. Default: `POST`. */
             method?: string;
-            /** @description The secrets that the files that the target uploads may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused. */
+            /** @description The secrets that the files that the target uploads may contain: their names, `parameters.NAME`, `literal.NAME` or `id_token`. A file with another one is refused. */
             secrets_in_artifacts?: string[];
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -6947,6 +6957,10 @@ export interface components {
                  *     you may not read are left out, but the digest covers them.
                  */
                 artifacts: components["schemas"]["ApprovalArtifact"][];
+                /** @description The approval's own parameters, each as its JSON Schema. A grant gives their values in `parameters`. */
+                asks_for?: {
+                    [key: string]: Record<string, unknown>;
+                };
                 /** @description The step's description, if it has one. */
                 description?: string | null;
                 /** @description One digest of the definition, the parameters and the artifacts. Send it with the decision. */
@@ -8745,8 +8759,8 @@ export interface components {
             /** @description Whether the task has succeeded since, so that only the earlier work is left to do. */
             is_recovered: boolean;
             /**
-             * @description `host`, `unreachable`, `memory`, `shard`, `declined`, `waiting`, `blocked`, `failed`, `missing`, `overdue`, `cancelled`,
-             *     `left_out`, `alert`, `destination` or `expiring`. A later release may add kinds.
+             * @description `host`, `unreachable`, `memory`, `shard`, `suspended`, `declined`, `waiting`, `blocked`, `failed`, `missing`, `overdue`,
+             *     `cancelled`, `left_out`, `alert`, `destination` or `expiring`. A later release may add kinds.
              */
             kind: string;
             /** @description The task's failed and missing occurrences that are still open, oldest first. */
@@ -9003,7 +9017,7 @@ export interface components {
             credentials?: string[];
             /**
              * @description Its working directory, which must exist and is never deleted: an absolute path, `~` for its `HOME`,
-             *     `~/PATH`, or a path below its workspace. Default: the workspace, or a temporary directory.
+             *     `~/PATH`, or a path below its workspace. It can refer to values. Default: the workspace, or a temporary directory.
              */
             directory?: string | null;
             /** @description Environment variables to set in addition to the scheduler's own. */
@@ -9025,12 +9039,13 @@ export interface components {
              * @example /usr/bin/true
              */
             program: string;
+            result?: components["schemas"]["ResultSource"] | null;
             /**
              * @description A script to run. It is not a template. Its first line or `interpreter` chooses what runs it. Default: `bash`,
              *     which stops at the first failure, and at a variable that nothing sets.
              */
             script?: string | null;
-            /** @description The secrets that its artifacts may contain: their names, `parameters.NAME` or `id_token`. A file with another one is refused. */
+            /** @description The secrets that its artifacts may contain: their names, `parameters.NAME`, `literal.NAME` or `id_token`. A file with another one is refused. */
             secrets_in_artifacts?: string[];
             /** @description Written to its standard input. */
             stdin?: string | null;
@@ -9489,6 +9504,11 @@ export interface components {
             /** @description Its name. */
             task_name: string;
         };
+        /**
+         * @description Where a program writes its result.
+         * @enum {string}
+         */
+        ResultSource: "file" | "stdout";
         /** @description A tenant that is not paused any more. */
         ResumedTenant: {
             /** @description The tenant's name. */
@@ -9747,9 +9767,12 @@ export interface components {
              */
             interval_ms: number;
         };
-        /** @description At the times of several schedules, and on events. A time that schedules share fires once, and an event starts one run. */
+        /**
+         * @description At the times of several schedules, on events, and after other tasks. A time that schedules share fires once. An event
+         *     or the outcome of those tasks starts one run, which is no occurrence.
+         */
         SchedulesTrigger: {
-            /** @description 1 to 16 triggers of the types `cron`, `rrule`, `interval` and `event`. */
+            /** @description 1 to 16 triggers of the types `cron`, `rrule`, `interval` and `event`, and at most one `after`. */
             schedules: Record<string, unknown>[];
             /**
              * @description discriminator enum property added by openapi-typescript
@@ -9917,12 +9940,19 @@ export interface components {
         };
         /** @description What a step does. */
         StepAction: components["schemas"]["HttpAction"] | components["schemas"]["ProcessAction"] | components["schemas"]["QueueAction"] | components["schemas"]["BuiltinAction"] | components["schemas"]["ContainerAction"];
-        /** @description Who may approve a step, and for how long. */
+        /** @description Who may approve a step, for how long, and with which values. */
         StepApproval: {
             /** @description The step times out if nobody has decided after this long. Default: never. */
             expires?: string | null;
             /** @description Whether those who started or retried the run may not approve. */
             not_requester?: boolean;
+            /**
+             * @description The values that the approver gives, each declared like a task's parameter, but without `from`, `secret` or
+             *     `type: file`. Later steps read `steps.NAME.result.parameters`.
+             */
+            parameters?: {
+                [key: string]: Record<string, unknown>;
+            };
             /** @description The role that the approver needs. Default: anyone who may operate the task. */
             role?: string | null;
         };
@@ -11055,7 +11085,7 @@ export interface components {
              * @description Its size.
              */
             bytes: number;
-            /** @description The name that the execution shows. */
+            /** @description The name that a program gets the file under. */
             name: string;
             /** @description The digest of its content. */
             sha256: string;
@@ -11167,6 +11197,10 @@ export interface components {
             comment?: string | null;
             /** @description The `digest` of the approval as it was reviewed. If the approval has another, the request is refused. */
             digest?: string | null;
+            /** @description Values for the parameters that the approval `asks_for`. Omitted ones get their defaults. A rejection has none. */
+            parameters?: {
+                [key: string]: unknown;
+            } | null;
         };
         /** @description The end and the reason of a drain. They replace those of an earlier one. */
         WantedDrain: {
@@ -17791,7 +17825,7 @@ export interface operations {
     upload_file_by_name: {
         parameters: {
             query?: {
-                /** @description The name that the execution shows */
+                /** @description The name that a program gets the file under */
                 filename?: string;
             };
             header?: never;
@@ -18690,7 +18724,7 @@ export interface operations {
     upload_file: {
         parameters: {
             query?: {
-                /** @description The name that the execution shows */
+                /** @description The name that a program gets the file under */
                 filename?: string;
             };
             header?: never;

@@ -45,7 +45,7 @@ fn stranded_joins(evidence: &Evidence) -> BTreeMap<TaskId, StrandedJoin> {
     let mut joins = BTreeMap::new();
     for record in &evidence.records {
         let Event::TaskCreated { task, rules, .. } = &record.event else { continue };
-        let Some(after) = rules.after.as_ref().filter(|after| after.tasks.len() > 1) else { continue };
+        let Some(after) = rules.chained().filter(|after| after.tasks.len() > 1) else { continue };
         let predecessors = evidence.last.tasks().iter().filter(|it| after.tasks.contains(&it.id));
         let ended = predecessors.filter(|it| it.phase() == Phase::Finished);
         let Some(ended_at) = ended.filter_map(|it| time_of(it.id, is_end)).min() else { continue };

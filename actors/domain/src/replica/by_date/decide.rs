@@ -75,7 +75,7 @@ impl ApplyContext<'_> {
 
                 let key = (self.tenant, task);
                 let is_owed = self.replica.by_date.day(key, date).is_some_and(|day| day.rerun.is_some());
-                if is_owed || self.replica.chains.graph().after(self.tenant, task).is_some() {
+                if is_owed || self.replica.chains.graph().chained(self.tenant, task).is_some() {
                     self.record(self.tenant, DateEvent::GivenUp(task, date, at, since).into());
                 }
             }

@@ -25,7 +25,7 @@ impl Replica {
         let tenant = record.header.tenant;
         let sequence = record.header.sequence;
         if let Event::TaskCompleted { task, execution, .. } = record.event
-            && self.chains.graph().after(tenant, task).is_some()
+            && self.chains.graph().chained(tenant, task).is_some()
             && let Some(open) = self.executions.get(&execution).filter(|open| open.makes_up())
             && self.supports(Capability::RunRoles)
         {
@@ -306,7 +306,7 @@ impl Replica {
     fn give_up(&mut self, key: TaskKey, date: Day, at: Timestamp, now: Timestamp) {
         if self.by_date.is_join(key) {
             self.by_date.day_mut(key, date).join.get_or_insert_default().has_run = true;
-        } else if self.chains.graph().after(key.0, key.1).is_some() {
+        } else if self.chains.graph().chained(key.0, key.1).is_some() {
             self.close_step(key, at, now);
         }
 

@@ -119,7 +119,7 @@ impl<'a> Forecast<'a> {
 
         let state = if last.is_some() { "has not succeeded" } else { "has not started" };
         let mut start = Estimate::DONE;
-        for predecessor in task.rules.after.iter().flat_map(|after| &after.tasks) {
+        for predecessor in task.rules.chained().into_iter().flat_map(|after| &after.tasks) {
             start = start.then(self.of(Target {
                 task: *predecessor,
                 at: target.at.filter(|_| !is_join),
@@ -285,7 +285,7 @@ impl Replica {
         let key = (task.tenant, task.id);
         let mut forecast = Forecast::new(self, task.tenant, now);
         let mut found = Vec::new();
-        if task.rules.after.is_none() && !task.rules.is_workflow() {
+        if task.rules.chained().is_none() && !task.rules.is_workflow() {
             return found;
         }
 

@@ -72,7 +72,7 @@ impl Replica {
         let mut found = vec![task];
         let mut roots = Vec::new();
         while let Some(task) = found.pop() {
-            match self.chains.graph().after(tenant, task) {
+            match self.chains.graph().chained(tenant, task) {
                 Some(after) => found.extend(after.tasks.iter().filter(|it| seen.insert(**it))),
                 None => roots.extend(self.task(tenant, task)),
             }

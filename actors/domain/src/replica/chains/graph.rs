@@ -30,7 +30,7 @@ account! {
 #[derive(Clone, Debug)]
 struct Link {
     after: Arc<After>,
-    /// The task whose runs it belongs to; itself if its dependencies have different roots.
+    /// The task whose runs it belongs to; itself if its dependencies have different roots, or are in a list.
     root: TaskId,
     /// Whether it joins them by date, and so is its own root.
     is_by_date: bool,
@@ -48,6 +48,12 @@ impl Graph {
     #[must_use]
     pub fn after(&self, tenant: TenantId, task: TaskId) -> Option<&Arc<After>> {
         self.links.get(&(tenant, task)).map(|link| &link.after)
+    }
+
+    /// A task's dependencies, unless they are [in a list](After::is_listed).
+    #[must_use]
+    pub fn chained(&self, tenant: TenantId, task: TaskId) -> Option<&Arc<After>> {
+        self.after(tenant, task).filter(|after| !after.is_listed)
     }
 
     /// The tasks that run after a task, in order.
@@ -86,7 +92,7 @@ impl Graph {
             for next in self.successors(tenant, task) {
                 let whole = |after: &Arc<After>| after.tasks.iter().all(|task| members.contains(task));
                 if !members.contains(&next)
-                    && self.after(tenant, next).is_some_and(whole)
+                    && self.chained(tenant, next).is_some_and(whole)
                     && !self.joins_by_date(tenant, next)
                 {
                     members.insert(next);
@@ -105,7 +111,7 @@ impl Graph {
         self.members(tenant, begun_by).contains(&task)
     }
 
-    /// The direct and transitive dependents of the given tasks.
+    /// The tasks that are [chained](Self::chained) to the given tasks, directly or through others.
     pub(in crate::replica) fn followers(
         &self,
         tenant: TenantId,
@@ -114,7 +120,8 @@ impl Graph {
         let mut followers = BTreeSet::new();
         let mut found = Vec::from_iter(of);
         while let Some(task) = found.pop() {
-            found.extend(self.successors(tenant, task).filter(|next| followers.insert(*next)));
+            let chained = self.successors(tenant, task).filter(|next| self.chained(tenant, *next).is_some());
+            found.extend(chained.filter(|next| followers.insert(*next)));
         }
         followers
     }
@@ -240,8 +247,8 @@ impl Graph {
                 let roots = link.after.tasks.iter().map(|awaited| self.root(tenant, *awaited));
                 roots.collect::<BTreeSet<_>>()
             };
-            let roots =
-                self.links.get(&(tenant, at)).filter(|link| !link.is_by_date).map(roots).unwrap_or_default();
+            let link = self.links.get(&(tenant, at)).filter(|link| !link.is_by_date && !link.after.is_listed);
+            let roots = link.map(roots).unwrap_or_default();
             let root = if roots.len() == 1 { roots.first().copied().unwrap_or(at) } else { at };
             let changed = match self.links.get_mut(&(tenant, at)) {
                 Some(link) => std::mem::replace(&mut link.root, root) != root,

@@ -340,10 +340,13 @@ impl Chains {
         }
     }
 
-    /// Counts an end for a task that waits for several chains.
+    /// Counts an end for a task that waits for several chains, or has `after` in a list of triggers.
     fn count(&mut self, task: TaskId, report: &OutcomeContext<'_>) {
         let key = (report.tenant, task);
         let Some(after) = self.graph.after(report.tenant, task) else { return };
+        if after.is_listed && planted::Defect::IgnoredListedAfter.is_planted() {
+            return;
+        }
         let causes = if after.condition == AfterCondition::AnyFailed {
             if !report.end.status.is_failure() {
                 return;

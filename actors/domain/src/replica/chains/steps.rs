@@ -128,7 +128,7 @@ impl ApplyContext<'_> {
             return Err(Rejection::NothingToRetry);
         }
         let graph = &self.replica.chains.graph;
-        dropped.retain(|task| graph.after(self.tenant, *task).is_some());
+        dropped.retain(|task| graph.chained(self.tenant, *task).is_some());
         let causes = unsuccessful.iter().map(|ended| ended.task).chain(dropped.iter().copied());
         let behind = graph.followers(self.tenant, causes);
         let first = unsuccessful.into_iter().filter(|ended| !behind.contains(&ended.task));

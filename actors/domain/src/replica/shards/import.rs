@@ -20,7 +20,7 @@ impl ApplyContext<'_> {
     pub(super) fn settle_import(&mut self, tenant: TenantId) {
         self.record_restore(tenant, false);
         self.suspend_restored_keys(tenant);
-        self.suspend_keys_of_disabled_users(tenant);
+        self.withdraw_keys_of_disabled_users(tenant);
         // They may have been used up or revoked since.
         for id in self.replica.agents.tokens_of(tenant).map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.record(tenant, Event::Agent(AgentEvent::TokenRevoked { id }, Since));

@@ -109,9 +109,11 @@ impl ApplyContext<'_> {
     }
 
     fn take_tenant_back(&mut self, name: &Arc<str>, departure: Departure, reason: &Arc<str>) {
+        let handed_over_at = self.replica.frozen(name).map_or(self.at, |state| state.logged);
         self.install(name, departure.number);
         self.record_move(TenantId::CLUSTER, name, ShardFact::Aborted(reason.clone()));
         self.record_move(departure.number, name, ShardFact::TakenBack(reason.clone()));
+        self.suspend_keys_restored_in_transit(departure.number, handed_over_at);
         for end in departure.attempts.into_values().filter_map(|attempt| attempt.end) {
             self.apply_end(departure.number, &end);
         }

@@ -131,6 +131,8 @@ impl ApplyContext<'_> {
                 self.record_move(number, name, ShardFact::TakenOver { from, digest: manifest.digest });
                 if is_import {
                     self.settle_import(number);
+                } else {
+                    self.suspend_keys_restored_in_transit(number, manifest.logged);
                 }
             }
             (ShardStep::Relay(ends), Place::Arrived(_)) => {

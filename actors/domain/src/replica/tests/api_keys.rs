@@ -42,7 +42,7 @@ pub(super) fn create(world: &mut World, by: &str, name: &str) -> Result<Accepted
     send(world, by, SecurityRequest::CreateApiKey { key, since: Since })
 }
 
-fn rotate(
+pub(super) fn rotate(
     world: &mut World,
     by: &str,
     name: &str,
@@ -170,12 +170,16 @@ fn each_replaced_secret_ends_with_the_shortest_overlap_since_or_with_its_own_exp
 }
 
 #[test]
-fn a_rotated_key_belongs_to_everybody_who_has_a_valid_secret() {
+fn a_disabled_user_loses_their_earlier_secrets_and_suspends_only_keys_whose_current_one_they_have() {
     let mut world = family(VERSION);
     rotate(&mut world, "bob", "a", 2, 0).unwrap();
     rotate(&mut world, "bob", "b", 2, 1_000).unwrap();
     disable(&mut world, "ann", &[]).unwrap();
-    assert_eq!(suspended(&world), ["b", "c"]);
+    assert_eq!(suspended(&world), ["c"]);
+    confirm(&mut world, "root", &["b"]).unwrap();
+    enable(&mut world, "ann");
+    assert_eq!(valid_secrets(&world, "b"), [2], "nothing brings an ended secret back");
+    disable(&mut world, "ann", &[]).unwrap();
 
     rotate(&mut world, "bob", "c", 2, 1_000).unwrap();
     assert_eq!(valid_secrets(&world, "c"), [2], "a suspended secret gets no overlap");
@@ -186,6 +190,31 @@ fn a_rotated_key_belongs_to_everybody_who_has_a_valid_secret() {
     world.records.iter().for_each(|record| folded.evolve(record));
     assert_eq!(folded.state_hash(), world.replica.state_hash());
     assert_eq!(restored(&world.replica).security(), world.replica.security());
+}
+
+#[test]
+fn only_the_secrets_of_the_disabled_subject_end_and_none_of_a_kept_key() {
+    for leaver in ["ann", "key:a"] {
+        let mut world = family(VERSION);
+        for name in ["b", "c"] {
+            rotate(&mut world, "bob", name, 2, 1_000).unwrap();
+            rotate(&mut world, "cy", name, 3, 1_000).unwrap();
+        }
+        disable(&mut world, leaver, &["b"]).unwrap();
+        assert_eq!(valid_secrets(&world, "b"), [1, 2, 3], "{leaver}");
+        assert_eq!(valid_secrets(&world, "c"), [2, 3], "{leaver}");
+    }
+}
+
+#[test]
+fn a_secret_that_a_key_has_fetched_goes_to_everybody_who_held_that_key() {
+    let mut world = family(VERSION);
+    rotate(&mut world, "bob", "a", 2, 1_000).unwrap();
+    create(&mut world, "key:a", "during").unwrap();
+    world.now += 1_000;
+    create(&mut world, "key:a", "later").unwrap();
+    disable(&mut world, "ann", &[]).unwrap();
+    assert_eq!(suspended(&world), ["b", "c", "during"]);
 }
 
 #[test]

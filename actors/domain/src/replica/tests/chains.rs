@@ -346,3 +346,39 @@ fn a_task_whose_dependencies_are_removed_is_not_started() {
     assert_eq!(world.began(run), []);
     world.is_over();
 }
+
+#[test]
+fn an_after_in_a_list_begins_a_run_of_its_own_and_leaves_the_schedule_alone() {
+    let mut world = chain(&[(1, &[], AllDone)]);
+    let hourly = Trigger::Interval { every: Span::hours(1), anchor: None };
+    let schedules = vec![hourly, after(&[1], AllSucceeded).trigger];
+    let listed =
+        Definition { trigger: Trigger::Schedules { schedules, since: crate::codec::Since }, ..definition() };
+    let due = world.now + 3_600_000;
+    world.create(2, &listed, Some(due));
+    world.create(3, &after(&[2], AllSucceeded), None);
+    let only_open = |world: &World| {
+        let open = Vec::from_iter(world.replica.executions().values().map(|open| (open.id, open.occurrence)));
+        assert_eq!(open.len(), 1);
+        open[0]
+    };
+
+    let failed = world.run(1);
+    world.fail(failed, 1);
+    assert!(world.replica.executions().is_empty() && world.skipped(failed).is_empty());
+
+    let first = world.run(1);
+    world.succeed(first, 1);
+    let (own, occurrence) = only_open(&world);
+    assert!(matches!(occurrence, Occurrence::Joined { .. }) && world.began(first).is_empty());
+    world.succeed(own, 2);
+    world.succeed(own, 3);
+    assert_eq!(world.task(TaskId(2)).next, Some(Timestamp(due)));
+
+    world.now = due;
+    assert_eq!(world.fire(TaskId(2), due, None), (1, 0, 0));
+    let (scheduled, _) = only_open(&world);
+    world.succeed(scheduled, 2);
+    assert_eq!(world.began(scheduled), [3]);
+    assert_eq!(world.task(TaskId(2)).phase(), crate::task::state::Phase::Active);
+}

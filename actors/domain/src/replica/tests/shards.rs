@@ -276,6 +276,33 @@ fn imported_keys_wait_for_a_confirmation_and_for_users_who_were_disabled_since()
 }
 
 #[test]
+fn keys_that_were_in_transit_at_a_restore_are_suspended_where_their_tenant_ends_up() {
+    for (is_restored, is_taken_back) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (mut source, mut target) = clusters();
+        super::api_keys::create(&mut source, "ann", "ci").unwrap();
+        let mut all = hand_over(&mut source, 1);
+        let takeover = all.pop().unwrap();
+        steps(&mut target, 1, all);
+        let (home, last) = if is_taken_back {
+            (&mut source, ShardStep::TakeBack("no".into()))
+        } else {
+            (&mut target, takeover)
+        };
+
+        home.now += 5_000;
+        if is_restored {
+            home.index += 1;
+            let stamp = Timestamp(home.now).into();
+            let records = home.replica.begin_restore(home.index, stamp, codec::VERSION, false);
+            home.records.extend(records);
+        }
+        steps(home, 1, [last]);
+        let stored = home.replica.security().api_key_named(home.tenant(), "ci").unwrap();
+        assert_eq!(stored.suspensions.is_empty(), !is_restored, "taken back: {is_taken_back}");
+    }
+}
+
+#[test]
 fn an_import_gives_up_what_was_due_or_under_way_and_keeps_what_is_still_to_come() {
     let (mut world, _) = clusters();
     let remind = Definition::new("remind", Trigger::Timer { since: Since }, definition().action);

@@ -1,6 +1,7 @@
 //! Workflows: the order of steps, matrices, approvals, cancellation, resources and retries.
 
 mod altered_values;
+mod approvals;
 mod bounds;
 mod holds;
 mod joins;
@@ -41,7 +42,7 @@ fn when(when: When, name: &str, needs: &[&str]) -> Step {
 }
 
 fn approval(needs: &[&str]) -> Step {
-    let approval = Approval { role: None, not_requester: true, expires: Some(Span::seconds(60)) };
+    let approval = Approval { not_requester: true, expires: Some(Span::seconds(60)), ..Approval::default() };
     Step { work: StepWork::Approval(approval), ..step("approve", needs) }
 }
 
@@ -124,7 +125,13 @@ impl World {
         execution: ExecutionId,
         is_granted: bool,
     ) -> Result<Accepted, Rejection> {
-        let decision = ApprovalDecision { execution, is_granted, comment: None, artifacts: Hash::of(b"") };
+        let decision = ApprovalDecision {
+            execution,
+            is_granted,
+            comment: None,
+            artifacts: Hash::of(b""),
+            parameters: None,
+        };
         let mut command =
             self.client_command("acme", Request::Workflow(WorkflowRequest::Decide(decision), Since));
         if let Origin::Client(client) = &mut command.origin {
@@ -220,22 +227,17 @@ fn steps_run_in_order_and_read_the_results_of_ancestors() {
 }
 
 #[test]
-fn nothing_follows_an_approval_that_is_rejected_or_has_expired() {
-    for expires in [false, true] {
-        let (mut world, _, approval) = awaiting_approval();
-        if expires {
-            world.now += 60_000;
-            assert!(
-                world.decide_as("bob", approval, true).is_err(),
-                "too late, although the timer has not fired"
-            );
-            world.scheduler(Request::WaitsOver(vec![(approval, Wait::Whole)])).expect("expired");
-        } else {
-            world.decide_as("ann", approval, false).expect("the requester may withdraw");
-        }
-        assert_eq!(world.skipped_steps(), "deploy:not_approved roll-back:not_approved announce:not_approved");
-        assert_eq!(status_of_last(&world, TASK), Some(Status::Failed));
+fn a_key_whose_earlier_secret_the_requester_has_may_not_approve() {
+    let (mut world, _, approval) = awaiting_approval();
+    super::api_keys::create(&mut world, "ann", "a").unwrap();
+    super::api_keys::rotate(&mut world, "root", "a", 2, 1_000).unwrap();
+    super::api_keys::create(&mut world, "key:a", "b").unwrap();
+    super::api_keys::create(&mut world, "root", "other").unwrap();
+    for key in ["key:a", "key:b"] {
+        let own = Rejection::Workflow(WorkflowRejection::OwnRequest, Since);
+        assert_eq!(world.decide_as(key, approval, true), Err(own), "{key}");
     }
+    world.decide_as("key:other", approval, true).expect("approved");
 }
 
 #[test]

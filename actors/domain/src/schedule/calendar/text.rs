@@ -3,7 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::{DAY_MINUTES, DatedWindow, Days, Window};
+use super::{DAY_MINUTES, DatedWindow, Days, NamedDays, Window};
+use crate::limits::DAY_NAME_BYTES_MAX;
 use crate::schedule::civil::{date_of, day_number, days_in_month};
 use crate::timestamp::Timestamp;
 
@@ -98,6 +99,31 @@ impl fmt::Display for Days {
                 if from == to { Ok(()) } else { write!(formatter, "/{:02}-{:02}", to.0, to.1) }
             }
         }
+    }
+}
+
+impl FromStr for NamedDays {
+    type Err = String;
+
+    /// Reads a day or range, which a name in parentheses may follow.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let named = text.trim_end().strip_suffix(')').and_then(|text| text.split_once('('));
+        let Some((days, name)) = named else { return Ok(Self { days: text.parse()?, name: None }) };
+
+        let name = name.trim();
+        if name.len() > DAY_NAME_BYTES_MAX || name.contains(char::is_control) {
+            return Err(format!(
+                "the name of a day can have up to {DAY_NAME_BYTES_MAX} bytes, and no control characters"
+            ));
+        }
+        Ok(Self { days: days.trim().parse()?, name: (!name.is_empty()).then(|| name.to_owned()) })
+    }
+}
+
+impl fmt::Display for NamedDays {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}", self.days)?;
+        self.name.iter().try_for_each(|name| write!(formatter, " ({name})"))
     }
 }
 

@@ -13,8 +13,8 @@ use crate::request::{Call, Content};
 type HandlerResult = Result<HttpResponse, Problem>;
 
 /// Disables a user by the `sub` of their tokens. Their tokens are rejected, and occurrences of the tasks they
-/// own are skipped. `GET /api/owners/{name}/tasks` lists those tasks. The API keys that they have created or rotated are
-/// suspended, except for `keep_keys`; the tasks of those keys go on.
+/// own are skipped. `GET /api/owners/{name}/tasks` lists those tasks. The API keys whose current secret they have got are
+/// suspended, and their earlier secrets of other keys end, except for `keep_keys`. The tasks of those keys go on.
 #[utoipa::path(
     post, path = "/api/disabled-users", operation_id = "disable_user", tag = "security",
     params(IdempotencyKey),

@@ -18,7 +18,7 @@ use crate::streaming::{StreamedBody, content_length};
 /// 12 hours. The `Content-Length` is reserved in the tenant's quota first; without one, up to 64 MiB are.
 #[utoipa::path(
     post, path = "/api/scheduled-tasks/{id}/files", operation_id = "upload_file", tag = "tasks",
-    params(TaskInPath, ("filename" = Option<String>, Query, description = "The name that the execution shows")),
+    params(TaskInPath, ("filename" = Option<String>, Query, description = "The name that a program gets the file under")),
     request_body(content = String, content_type = "application/octet-stream"),
     responses(
         (status = 201, description = "A majority of the nodes has stored it", body = UploadedFile),
@@ -59,7 +59,7 @@ async fn receive(call: &Call, body: &mut StreamedBody) -> HandlerResult {
     post, path = "/api/scheduled-tasks/by-name/{name}/files", operation_id = "upload_file_by_name", tag = "tasks",
     params(
         ("name" = String, Path, description = "The task's name; encode `/` as `%2F`"),
-        ("filename" = Option<String>, Query, description = "The name that the execution shows"),
+        ("filename" = Option<String>, Query, description = "The name that a program gets the file under"),
     ),
     request_body(content = String, content_type = "application/octet-stream"),
     responses(

@@ -412,7 +412,8 @@ async fn apply_atomically(
     });
     let output =
         if problem.errors.is_empty() { problem.reason() } else { errors.collect::<Vec<_>>().join("\n") };
-    let advice = problem.advice().filter(|_| problem.status != 422).unwrap_or("fix the errors above");
+    let is_about_files = problem.status == 422 && problem.code != "quota_reached";
+    let advice = problem.advice().filter(|_| !is_about_files).unwrap_or("fix the errors above");
     let outcome = if stage == Stage::AfterSettings {
         "the settings were written, but no task was changed"
     } else {

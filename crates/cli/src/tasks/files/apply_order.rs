@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use escapement_client::failure::Failure;
-use escapement_documents::tasks::written::{TASK_POINTERS, change_steps};
+use escapement_documents::tasks::written::{TASK_POINTERS, after_pointer, awaited_tasks, change_steps};
 use escapement_formats::json::{escaped, nearest};
 use serde_json::Value;
 
@@ -59,8 +59,8 @@ pub(super) fn step_pointers(task: &Value) -> Vec<String> {
 
 /// The JSON Pointer at which a task names a predecessor, or a task that it calls.
 fn pointer_to_task(task: &Value, other: &str) -> String {
-    let count = task["trigger"]["tasks"].as_array().map_or(0, Vec::len);
-    let awaited = (0..count).map(|index| format!("/trigger/tasks/{index}"));
+    let after = after_pointer(task).unwrap_or_default();
+    let awaited = (0..awaited_tasks(task).count()).map(|index| format!("{after}/tasks/{index}"));
     let called = step_pointers(task)
         .into_iter()
         .flat_map(|step| TASK_POINTERS.map(|pointer| format!("{step}{pointer}")));

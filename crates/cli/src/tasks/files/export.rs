@@ -59,7 +59,8 @@ impl ExportCommand {
         let is_filtered = self.label.is_some() || self.search.is_some();
         let needs_others = is_filtered && stored.iter().any(|task| predecessors(task).next().is_some());
         let unfiltered: Vec<Value> = if needs_others { client.fetch_all(&list).await? } else { Vec::new() };
-        let names = unique_names(if needs_others { &unfiltered } else { &stored });
+        let visible_tasks = if needs_others { &unfiltered } else { &stored };
+        let names = unique_names(visible_tasks);
         let defaults = defaults(client).await;
         let export = |task: &Value| {
             let mut exported = definition(task, &names, &defaults);
@@ -70,7 +71,7 @@ impl ExportCommand {
             exported
         };
         let tasks: Vec<Value> = stored.iter().map(export).collect();
-        note_caveats(&stored, &names);
+        note_caveats(&stored, visible_tasks, &names);
         if !self.all {
             return print_tasks(&tasks, screen);
         }
@@ -132,17 +133,21 @@ fn unique_names(tasks: &[Value]) -> BTreeMap<&str, Value> {
 }
 
 /// Reports the tasks that would not be the same in another cluster.
-fn note_caveats(tasks: &[Value], names: &BTreeMap<&str, Value>) {
+fn note_caveats(tasks: &[Value], visible_tasks: &[Value], names: &BTreeMap<&str, Value>) {
+    let visible_ids: BTreeSet<&str> = visible_tasks.iter().filter_map(|task| task["id"].as_str()).collect();
     let mut affected: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
     for task in tasks {
         let name = task["name"].as_str().unwrap_or_default();
         let duplicate =
             (!seen.insert(name)).then_some("`apply` needs unique names, and several tasks have the same");
-        let by_id = predecessors(task).any(|id| !names.contains_key(id));
-        let by_id = by_id.then_some(
-            "a predecessor without a unique name is written as its id, which no other cluster knows",
-        );
+        let by_id = predecessors(task).filter(|id| !names.contains_key(id)).map(|id| {
+            if visible_ids.contains(id) {
+                "a predecessor without a unique name is written as its id, which no other cluster knows"
+            } else {
+                "a predecessor that is hidden from you, or was deleted, is written as its id, which no other cluster knows"
+            }
+        });
         for caveat in caveats(task).chain(duplicate).chain(by_id) {
             affected.entry(caveat).or_default().insert(name);
         }

@@ -2,7 +2,7 @@
 //! and whether it has finished. `export` makes them explicit, and `apply` reverses that.
 
 pub(crate) use escapement_documents::tasks::written::{STEP_LISTS, change_steps, steps_of};
-use escapement_documents::tasks::written::{rename_task_of_step, task_of_step};
+use escapement_documents::tasks::written::{after_pointer, awaited_tasks, rename_task_of_step, task_of_step};
 use escapement_formats::json::escaped;
 use serde_json::{Value, json};
 
@@ -13,14 +13,15 @@ const SCHEDULE_FIELDS: [&str; 7] =
 /// A task's predecessors and the tasks that it calls or waits for, as they are written.
 pub(crate) fn predecessors(task: &Value) -> impl Iterator<Item = &str> {
     let of_steps = steps_of(task).filter_map(|(_, step)| task_of_step(step));
-    task["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str).chain(of_steps)
+    awaited_tasks(task).chain(of_steps)
 }
 
 /// Replaces each predecessor for which `rename` has a result, in the trigger, in `inputs`, in `parameters` and in
 /// the conditions and calls of steps.
 pub(crate) fn rename_predecessors(task: &mut Value, rename: impl Fn(&str) -> Option<String>) {
     let mut prefixes = Vec::new();
-    for entry in task.pointer_mut("/trigger/tasks").and_then(Value::as_array_mut).into_iter().flatten() {
+    let awaited = after_pointer(task).and_then(|after| task.pointer_mut(&format!("{after}/tasks")));
+    for entry in awaited.and_then(Value::as_array_mut).into_iter().flatten() {
         if let Value::String(old) = entry
             && let Some(new) = rename(old)
         {
@@ -67,8 +68,12 @@ fn depends_on_predecessor(step: &Value) -> bool {
 /// A substitute for a task that refers to tasks that do not exist yet, so that the rest of it can be validated.
 pub(crate) fn without_other_tasks(task: &Value) -> Value {
     let mut task = task.clone();
-    if task["trigger"]["type"] == "after" {
-        task["trigger"] = json!({ "type": "manual" });
+    if let Some(after) = after_pointer(&task) {
+        let list = after.rsplit_once('/').and_then(|(list, _)| task.pointer_mut(list)?.as_array_mut());
+        match list {
+            Some(parts) => parts.retain(|part| part["type"] != "after"),
+            None => task["trigger"] = json!({ "type": "manual" }),
+        }
         task.as_object_mut().map(|fields| fields.remove("inputs"));
         let parameters = task.get_mut("parameters").and_then(Value::as_object_mut).into_iter().flatten();
         for (_, parameter) in parameters.filter(|(_, parameter)| is_from_predecessor(parameter)) {
@@ -93,7 +98,7 @@ pub(crate) fn without_other_tasks(task: &Value) -> Value {
 
 /// Reverses [`without_other_tasks`] in the document that the node has planned.
 pub(crate) fn with_other_tasks(mut planned: Value, written: &Value) -> Value {
-    if written["trigger"]["type"] == "after" {
+    if after_pointer(written).is_some() {
         planned["trigger"] = written["trigger"].clone();
         planned["inputs"] = written.get("inputs").cloned().unwrap_or_else(|| json!({}));
         let parameters = written["parameters"].as_object().into_iter().flatten();

@@ -193,7 +193,7 @@ impl Loader {
 }
 
 /// Reads a script, a reusable step or a calendar.
-fn read_named_file(path: &Path, mib_max: u64) -> Result<String, String> {
+fn read_named_file(path: &Path, mib_max: u64) -> Result<Vec<u8>, String> {
     // Opening a pipe or a device could wait forever.
     let metadata =
         fs::metadata(path).map_err(|error| format!("{error}; the path is relative to this file"))?;
@@ -203,9 +203,12 @@ fn read_named_file(path: &Path, mib_max: u64) -> Result<String, String> {
     if metadata.len() > mib_max << 20 {
         return Err(format!("it is larger than the {mib_max} MiB that this field accepts"));
     }
+
+    let mut bytes = Vec::new();
     fs::File::open(path)
-        .and_then(|file| text::read(file.take(mib_max << 20)))
-        .map_err(|error| error.to_string())
+        .and_then(|file| file.take(mib_max << 20).read_to_end(&mut bytes))
+        .map_err(|error| error.to_string())?;
+    Ok(bytes)
 }
 
 fn read_file(path: &Path) -> Result<Arc<SourceFile>, Failure> {

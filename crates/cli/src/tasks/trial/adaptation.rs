@@ -342,6 +342,10 @@ impl<'a> Adaptation<'a> {
 
         if action["directory"].is_null() && !has_workspace {
             action["directory"] = self.directory.as_deref().into();
+            // The step would take the user's directory for one on the other host.
+            if action["uses"] == "ssh" && action["env"]["INPUT_DIRECTORY"] == "" {
+                action["env"]["INPUT_DIRECTORY"] = ".".into();
+            }
         }
         for (name, value) in &self.variables {
             if action["env"][name].is_null() && task["env"][name].is_null() {

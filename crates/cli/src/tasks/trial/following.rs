@@ -17,6 +17,7 @@ use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, LogLine, Status};
 use escapement_responses::workflows::approval::Approval;
 use escapement_responses::workflows::run::{Run, Step};
+use serde_json::Value;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
@@ -25,6 +26,8 @@ use crate::executions::execution::with_summary;
 use crate::executions::logs::Printer;
 use crate::executions::step_logs::label;
 use crate::tasks::task_run::has_ended;
+use crate::tasks::task_run::typed_values;
+use crate::workflows::approval::{asked_line, asked_schemas};
 use crate::workflows::run::step_detail;
 
 /// The exit status after SIGINT, as a shell reports it.
@@ -69,9 +72,17 @@ pub(super) struct Follower<'a, 'out> {
     /// Failed attempts that may be followed by another.
     failed_attempts: Vec<(ExecutionId, u32)>,
     /// The approval that the user is asked for.
-    question: Option<String>,
+    question: Option<Question>,
     /// The line that is being read. It outlives a question that has expired, because a read cannot be cancelled.
     reply: Option<oneshot::Receiver<String>>,
+}
+
+/// An approval for which the user gives a decision, and then each value.
+struct Question {
+    approval: String,
+    schemas: BTreeMap<String, Value>,
+    /// The lines for its first parameters; `None` until the user has said yes.
+    replies: Option<Vec<String>>,
 }
 
 impl<'a, 'out> Follower<'a, 'out> {
@@ -257,7 +268,7 @@ impl<'a, 'out> Follower<'a, 'out> {
 
     /// Asks for the oldest approval, unless a question is open.
     async fn ask(&mut self, approvals: &[Approval]) -> Result<(), Failure> {
-        self.question.take_if(|asked| approvals.iter().all(|approval| approval.id != *asked));
+        self.question.take_if(|asked| approvals.iter().all(|approval| approval.id != asked.approval));
         let Some(approval) = approvals.first().filter(|_| self.question.is_none()) else { return Ok(()) };
         let subject = format!("`{}` of `{}`", approval.step, visible(&approval.task_name));
         if !io::stdin().is_terminal() {
@@ -272,7 +283,15 @@ impl<'a, 'out> Follower<'a, 'out> {
             steps => format!(", which is followed by {steps}"),
         };
         note(&format!("approve {subject}{later}? type `yes` or `no`"));
-        self.question = Some(approval.id.clone());
+        self.await_reply(Question {
+            approval: approval.id.clone(),
+            schemas: asked_schemas(approval),
+            replies: None,
+        })
+    }
+
+    fn await_reply(&mut self, question: Question) -> Result<(), Failure> {
+        self.question = Some(question);
         if self.reply.is_none() {
             let (sender, reply) = oneshot::channel();
             let read = move || {
@@ -286,15 +305,31 @@ impl<'a, 'out> Follower<'a, 'out> {
 
     async fn decide(&mut self, reply: &str) -> Result<(), Failure> {
         self.reply = None;
-        let Some(approval) = self.question.take() else { return Ok(()) };
-        if matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes") {
-            match self.post(&approval, "approve").await {
-                // Invalid values leave only a rejection.
-                Err(refusal @ Failure::Refused(_)) => note(&format!("error: {refusal}")),
-                approved => return approved,
-            }
+        let Some(mut question) = self.question.take() else { return Ok(()) };
+        if let Some(replies) = &mut question.replies {
+            replies.push(reply.to_owned());
+        } else if !matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes") {
+            return self.post(&question.approval, "reject").await;
         }
-        self.post(&approval, "reject").await
+        let replies = question.replies.get_or_insert_default();
+        if let Some((name, schema)) = question.schemas.iter().nth(replies.len()) {
+            note(&visible(&format!("type a value for {}", asked_line(name, schema))));
+            return self.await_reply(question);
+        }
+
+        // An empty line takes the default.
+        let given = question.schemas.keys().zip(&*replies).filter(|(_, text)| !text.is_empty());
+        let values = typed_values(&question.schemas, &given.map(|(name, text)| (&**name, &**text)).collect());
+        let request = Request::post(["api", "executions", &question.approval, "approve"]);
+        match self.client.execute(&request.body(format!(r#"{{"parameters":{values}}}"#))).await {
+            Err(Failure::Refused(problem)) if matches!(problem.status, 404 | 409) => Ok(()),
+            // Invalid values leave only a rejection.
+            Err(refusal @ Failure::Refused(_)) => {
+                note(&format!("error: {refusal}"));
+                self.post(&question.approval, "reject").await
+            }
+            sent => sent.map(drop),
+        }
     }
 
     /// Prints the outcome, and fails unless something ran and succeeded.

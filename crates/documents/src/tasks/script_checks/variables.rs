@@ -17,8 +17,8 @@ const STANDARD: &str = "_ COLUMNS DIRSTACK EPOCHREALTIME EPOCHSECONDS EUID FUNCN
     SHELLOPTS SHLVL SRANDOM UID USER KSH_VERSION ZSH_VERSION";
 const OWN_PREFIX: &str = "ESCAPEMENT_";
 /// Ours, after that prefix, apart from the values of the run.
-const OWN: &str = "ARTIFACTS ATTEMPT EXECUTION_ID FAILED_ITEMS_FILE FENCING_TOKEN GIT_TOKEN GIT_TOKEN_FILE IDEMPOTENCY_KEY \
-    OUTPUT_DIR OWNER REQUESTED_BY RESULT_BYTES_MAX RESULT_FILE RETRY_ITEMS SCHEDULED_AT SHARD_COUNT SHARD_INDEX TASK_ID TEMP_DIR \
+const OWN: &str = "ARTIFACTS ATTEMPT ENV_NAMES EXECUTION_ID FAILED_ITEMS_FILE FENCING_TOKEN GIT_TOKEN GIT_TOKEN_FILE IDEMPOTENCY_KEY \
+    KILL_GRACE_MS OUTPUT_DIR OWNER REQUESTED_BY RESULT_BYTES_MAX RESULT_FILE RETRY_ITEMS SCHEDULED_AT SHARD_COUNT SHARD_INDEX TASK_ID TEMP_DIR \
     TEST_PLAN TEST_SPLIT TRACEPARENT WORKSPACE";
 /// With one of these, an expansion goes on without its variable, even under `-u`.
 const FALLBACK_OPERATORS: [&str; 6] = ["-", ":-", "=", ":=", "+", ":+"];
@@ -151,7 +151,7 @@ pub(super) fn unset(
     let own = Vec::from_iter(own.chain(run_values::NAMES.iter().map(|name| run_values::variable(name))));
     let mut given = source.own_variables();
     given.extend(own.iter().map(String::as_str));
-    if source.form == Form::Script {
+    if !source.form.is_command_line() {
         given.extend(values.parameters.iter().chain(&values.axes).map(String::as_str));
     }
     set.extend(given.iter().copied().chain(STANDARD.split_whitespace()).map(str::to_owned));
@@ -185,11 +185,9 @@ pub(super) fn unset(
 
         let meant = parameter.or_else(|| nearest(name, &given));
         let advice = match meant {
-            _ if source.form != Form::Script && (is_value || parameter.is_some()) => {
-                let field = if source.form == Form::Remote { "with.env" } else { "env" };
-                format!(
-                    "only a task's or a step's own `script` gets parameters and axes, so pass the value in `{field}`"
-                )
+            _ if source.form.is_command_line() && (is_value || parameter.is_some()) => {
+                "only a task's or a step's own `script` gets parameters and axes, so pass the value in `env`"
+                    .into()
             }
             Some(meant) => format!("did you mean `${}`?", shown(meant)),
             None if is_value => "there is no such parameter or axis".into(),

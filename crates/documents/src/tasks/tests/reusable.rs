@@ -50,6 +50,37 @@ fn an_export_has_uses_and_with_and_the_script_only_of_an_own_step() {
 }
 
 #[test]
+fn the_directory_of_the_step_ssh_is_on_the_other_host_unless_the_task_keeps_an_earlier_copy() {
+    let step = json!({ "uses": "ssh", "with": { "host": "a", "script": "pwd" } });
+    let mut task = json!({ "name": "a", "directory": "/srv", "steps": { "b": step } });
+    let directories = |task: &Value| {
+        let action = definition_json(&accepted(task))["action"]["steps"]["b"]["action"].take();
+        json!([action["directory"], action["env"]["INPUT_DIRECTORY"], action["kill_grace"]])
+    };
+    assert_eq!(directories(&task), json!([null, "/srv", "10s"]));
+    exported(&task);
+
+    task["steps"]["b"]["script"] = "echo earlier".into();
+    assert_eq!(directories(&task), json!(["/srv", null, null]));
+}
+
+#[test]
+fn what_would_not_reach_the_other_host_is_refused() {
+    let command = |text: &str| using(json!("ssh"), json!({ "host": "a", "command": text }));
+    accepted(&command("backup $HOME; echo done"));
+    refused(&command("backup ${PARAM_DAY}"), "/with/command", "does not get `$PARAM_DAY`");
+    refused(&command("backup {{secrets.key}}"), "/with/command", "on a command line");
+
+    let mut task = command("backup");
+    task["directory"] = "/srv".into();
+    refused(&task, "/with/command", "home directory");
+
+    let mut task = using(json!("ssh"), json!({ "host": "a", "script": "true" }));
+    task["kill_grace"] = "1s".into();
+    refused(&task, "/kill_grace", "at least 5s");
+}
+
+#[test]
 fn a_wrong_input_is_refused_at_its_place() {
     refused(&using(own_step(), json!({})), "/with/text", "is required");
     refused(&using(own_step(), json!({ "txet": "hi" })), "/with/txet", "`text`");

@@ -216,7 +216,8 @@ fn the_script_of_the_step_ssh_is_checked_too() {
         json!({ "name": "job", "parameters": { "mode": { "default": "a" } }, "uses": "ssh", "with": with })
     };
     refused(&ssh("#!/bin/bash\na\nb"), "/with/script", "`set -e`");
-    refused(&ssh("ls ${PARAM_MODE:-}"), "/with/script", "`with.env`");
+    refused(&ssh("ls ${PARAM_MOED:-}"), "/with/script", "nothing sets `$PARAM_MOED`");
+    accepted(&ssh("ls $PARAM_MODE"));
     assert_eq!(warned(&ssh("a | b\nls ${MODE:-} $LANG")), [""; 0]);
 }
 

@@ -47,7 +47,8 @@ fn every_field() -> Value {
             "max_parallel": 2, "timeout": "90s", "resources": { "staging": 2 },
             "retry": { "max_attempts": 5, "max_losses": 2, "retry_on": { "timeout": true } },
             "action": { "type": "queue", "queue": "q", "payload": "{{matrix.env}} {{steps.plan.status}}" } },
-        "approve": { "needs": ["execute"], "approval": { "role": "operator", "not_requester": true, "expires": "1d" } },
+        "approve": { "needs": ["execute"], "approval": { "role": "operator", "not_requester": true, "expires": "1d",
+            "parameters": { "wave": { "type": "integer", "default": 1 } } } },
         "anyone": { "needs": ["approve", "plan"], "approval": {} },
     }))
 }

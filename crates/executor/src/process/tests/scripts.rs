@@ -16,6 +16,10 @@ async fn run_with(options: &[&str], text: &str) -> (AttemptEnd, Vec<String>) {
     let mut action = Action::Process(ProcessAction { args, ..ProcessAction::new("bash") });
     action
         .change_extension(|extension| extension.script = Some(Script::new(text, InterpreterSource::Default)));
+    run_action(action).await
+}
+
+async fn run_action(action: Action) -> (AttemptEnd, Vec<String>) {
     let document = r#"{"parameters":{"a-b":"x; $y\n","none":null},"matrix":{"n":[7]}}"#.into();
     let values = Some(Arc::new(AttemptValues { document, parameters: [].into() }));
     let directory = tempfile::tempdir().unwrap();
@@ -103,4 +107,57 @@ async fn a_script_has_a_private_directory_and_the_path_of_a_development_node() {
     assert_eq!(stdout[0], "700");
     let inherited = std::env::var("PATH").unwrap();
     assert!(inherited.split(':').all(|path| !path.starts_with('/') || stdout[1].contains(path)));
+}
+
+async fn run_for_stdout(text: &str) -> (AttemptEnd, Vec<String>) {
+    let mut action = Action::Process(ProcessAction::new("bash"));
+    action.change_extension(|extension| {
+        extension.script = Some(Script::new(text, InterpreterSource::Default));
+        extension.has_stdout_result = true;
+    });
+    run_action(action).await
+}
+
+#[tokio::test]
+async fn standard_output_can_be_the_result() {
+    for (text, result) in [
+        ("echo 7; echo warning >&2", "7"),
+        ("echo 1.10", r#""1.10""#),
+        (r"printf ' a=1\n\nb\n\n'", r#"" a=1\n\nb""#),
+        (r#"printf ' {\n "a": [1, 2]\n}\n'"#, r#"{"a":[1,2]}"#),
+        ("echo '[info] done'", r#""[info] done""#),
+        (r#"echo 7 > "$ESCAPEMENT_RESULT_FILE""#, r#""""#),
+    ] {
+        assert_eq!(
+            run_for_stdout(text).await.0,
+            AttemptEnd::Succeeded { result: Some(result.into()) },
+            "{text}"
+        );
+    }
+    assert_eq!(run_for_stdout("echo 7").await.1, ["7"]);
+}
+
+#[tokio::test]
+async fn output_that_cannot_be_the_result_fails_the_attempt() {
+    for (text, error) in [
+        ("printf %020000d 7", "the limit is"),
+        ("printf %0900000d 7", "the limit is"),
+        (r"printf '\xff'", "not UTF-8"),
+        ("echo 7; exit 3", "exit code 3"),
+    ] {
+        let (end, _) = run_for_stdout(text).await;
+        let AttemptEnd::Failed(failure) = &end else { panic!("{text}: {end:?}") };
+        assert!(failure.error.contains(error) && failure.result.as_deref() != Some("7"), "{text}: {end:?}");
+    }
+}
+
+#[tokio::test]
+async fn python_imports_from_its_directory() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("helper.py"), "ANSWER = 42\n").unwrap();
+    let directory = Some(folder.path().display().to_string());
+    let mut action = Action::Process(ProcessAction { directory, ..ProcessAction::new("python3") });
+    let script = Script::new("import helper\nprint(helper.ANSWER)", InterpreterSource::Field);
+    action.change_extension(|extension| extension.script = Some(script));
+    assert_eq!(run_action(action).await.1, ["42"]);
 }

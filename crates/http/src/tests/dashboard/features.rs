@@ -253,6 +253,32 @@ async fn a_failed_run_opens_with_its_cause_and_asks_before_a_retry_discards_an_a
 }
 
 #[actix_web::test]
+async fn the_form_of_an_approval_has_its_parameters_and_keeps_them_after_a_mistake() {
+    let api = start();
+    let parameters =
+        json!({ "version": { "type": "string" }, "replicas": { "type": "integer", "default": 2 } });
+    let action =
+        json!({ "type": "workflow", "steps": { "gate": { "approval": { "parameters": parameters } } } });
+    let task = text(&api.create(with(manual("release"), json!({ "action": action }))).await, "id");
+    api.post(&format!("/api/scheduled-tasks/{task}/run"), &json!({})).await.expect(202);
+    let approval = api.get("/api/approvals").await.expect(200)["items"][0].take();
+    let id = text(&approval, "id");
+    let digest = text(&approval, "digest");
+    page_with(&api, &format!("/approvals/{id}"), Admin, &["parameter.version", "parameter.replicas"]).await;
+
+    let path = format!("/approvals/{id}/approve");
+    let fields =
+        |replicas| [("digest", &*digest), ("parameter.version", "1.10"), ("parameter.replicas", replicas)];
+    let refused = submit(&api, &path, Admin, &fields("many")).await;
+    assert!(refused.status == 422 && refused.text.contains("1.10</textarea>"), "{}", refused.text);
+    for _ in 0..2 {
+        assert_eq!(submit(&api, &path, Admin, &fields("3")).await.status, 303);
+    }
+    let step = api.get(&format!("/api/executions/{id}")).await.expect(200);
+    assert_eq!(step["result"]["parameters"], json!({ "version": "1.10", "replicas": 3 }));
+}
+
+#[actix_web::test]
 async fn a_large_workflow_is_shown_in_pages() {
     let api = start();
     let step = json!({ "action": { "type": "queue", "queue": "tests" } });

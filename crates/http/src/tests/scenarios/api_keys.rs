@@ -91,6 +91,48 @@ fn the_keys_of_a_disabled_user_stop_and_their_tasks_go_on() {
 }
 
 #[test]
+fn a_key_counts_as_everybody_who_has_held_it_since_the_run_was_started() {
+    let admin = Client::start();
+    let dan = admin.user("dan", "acme", Role::Admin);
+    let first =
+        holder(&dan, &dan.post("/api/api-keys", &json!({ "name": "dk", "roles": ["admin"] })).expect(201));
+    let steps = json!({ "gate": { "approval": { "not_requester": true } } });
+    let task = admin.create_id(&json!({ "name": "release", "steps": steps }));
+    let approve =
+        |by: &Client| by.post(&path(&admin.list("/api/approvals")[0], "approve"), &json!({})).status;
+    let bob = admin.user("bob", "acme", Role::Operator);
+
+    // The first run starts before the rotation, and the others during its overlap.
+    run(&first, &task);
+    let rotated = admin.post("/api/api-keys/dk/rotate", &json!({ "overlap": "1m" })).expect(200);
+    assert_eq!([&dan, &admin, &bob].map(approve), [403, 403, 200]);
+    run(&dan, &task);
+    assert_eq!([&first, &bob].map(approve), [403, 200]);
+    run(&first, &task);
+    admin.node().advance(61_000);
+    assert_eq!([&dan, &bob].map(approve), [403, 200]);
+
+    run(&holder(&admin, &rotated), &task);
+    assert_eq!([&admin, &dan].map(approve), [403, 200]);
+}
+
+#[test]
+fn a_suspended_key_is_a_problem_for_those_who_manage_keys_until_it_is_rotated() {
+    let admin = Client::start();
+    let dan = admin.user("dan", "acme", Role::Admin);
+    dan.post("/api/api-keys", &json!({ "name": "dk", "roles": ["viewer"] })).expect(201);
+    admin.post("/api/disabled-users", &json!({ "subject": "dan" })).expect(204);
+
+    let problem = &admin.get("/api/problems")["items"][0];
+    assert_eq!([text(problem, "kind"), text(problem, "subject")], ["suspended", "dk"]);
+    assert_eq!(problem["remedies"][0]["command"], "escapement token rotate dk");
+    assert_eq!(admin.user("eve", "acme", Role::Editor).get("/api/problems")["healthy"], true);
+
+    admin.post("/api/api-keys/dk/rotate", &json!({})).expect(200);
+    assert_eq!(admin.get("/api/problems")["healthy"], true);
+}
+
+#[test]
 fn revoking_a_key_that_owns_tasks_names_them_and_needs_a_choice() {
     let admin = Client::start();
     let key = admin.key("deploy", "editor", json!({}));

@@ -4,6 +4,7 @@
 //! the test lets time pass or ends an attempt.
 
 mod api_keys;
+mod approval_values;
 mod bad_calls;
 mod bad_input;
 mod batches;

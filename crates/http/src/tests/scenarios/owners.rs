@@ -66,7 +66,11 @@ fn a_limited_key_gets_no_task_that_refers_to_a_hidden_one() {
             json!({ "name": unique("waits"), "trigger": nightly, "steps": wait }),
             json!({ "name": unique("calls"), "steps": { "a": { "call": { "task": other } } } }),
         ] {
-            give(&admin, &admin.create_id(&with(task, qa())), "key:qa").expect(status);
+            let reply = give(&admin, &admin.create_id(&with(task, qa())), "key:qa").expect(status);
+            if status == 422 {
+                assert_eq!(reply["errors"].as_array().map(Vec::len), Some(1), "{reply}");
+                assert!(text(&reply["errors"][0], "detail").contains("`hidden`"), "{reply}");
+            }
         }
     }
 }

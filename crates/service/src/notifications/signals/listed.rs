@@ -204,6 +204,8 @@ impl Translator<'_> {
             }
             ProblemKind::Memory => ("MemoryHigh", named(Kind::Extension(KindExtension::Memory(Since)))),
             ProblemKind::Shard => ("ShardUnconfirmed", named(Kind::Shard(Since))),
+            // `ApiKeysSuspended` reports all keys of one cause in a single message.
+            ProblemKind::Suspended => return None,
             ProblemKind::Declined => {
                 ("TaskDeclined", of_task(Kind::Extension(KindExtension::Declined(Since)))?)
             }

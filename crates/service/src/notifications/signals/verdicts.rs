@@ -105,7 +105,7 @@ impl Translator<'_> {
     /// The occurrences of a pause have no records until it ends, so the incident opens when it begins.
     pub(super) fn read_automatic_pause(&mut self, record: &Record, task: TaskId) {
         let found = self.service.task_service().find_task(self.caller.tenant(), task);
-        if found.is_some_and(|it| it.rules.timing != Timing::Unscheduled || it.rules.after.is_some()) {
+        if found.is_some_and(|it| it.rules.timing != Timing::Unscheduled || it.rules.chained().is_some()) {
             let cause = Cause::AutomaticPause.explanation();
             self.miss(record, task, format!("{cause}, and does not run until it is resumed"));
         }

@@ -1,7 +1,5 @@
 //! Grants and rejects approvals.
 
-use std::sync::Arc;
-
 use super::moves::ended_without_worker;
 use crate::capability::Capability;
 use crate::codec::Since;
@@ -9,12 +7,14 @@ use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::identifier::TenantId;
-use crate::json::quoted;
-use crate::limits::APPROVAL_COMMENT_BYTES_MAX;
+use crate::json::{Json, quoted};
+use crate::limits::{APPROVAL_COMMENT_BYTES_MAX, APPROVAL_VALUES_BYTES_MAX};
 use crate::record::Hash;
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
+use crate::replica::budget::JSON_BYTE_COST;
 use crate::response::{Accepted, Rejection};
+use crate::task::parameters::values_and_cost;
 use crate::task::sealed::Sealed;
 use crate::workflow::{Approval, ApprovalDecision, ApprovalSubject, WorkflowEvent, WorkflowRejection};
 
@@ -33,15 +33,6 @@ impl Replica {
         open.map(|open| &**open).filter(|open| self.approval_of(open).is_some())
     }
 
-    /// Whether a subject is among the requesters of a run. An API key counts as the person who created it.
-    #[must_use]
-    pub fn is_requester(&self, tenant: TenantId, requesters: &[Arc<str>], subject: &Arc<str>) -> bool {
-        let person = |subject| self.security.person_behind(tenant, subject);
-        requesters.contains(subject)
-            || self.supports(Capability::KeyCreators)
-                && requesters.iter().any(|one| person(one) == person(subject))
-    }
-
     /// What a decision on an open approval covers, given the digest of the artifacts.
     #[must_use]
     pub fn approval_subject(&self, execution: &Execution, artifacts: Hash) -> Option<ApprovalSubject> {
@@ -56,7 +47,7 @@ impl ApplyContext<'_> {
         &mut self,
         decision: &ApprovalDecision,
     ) -> Result<Accepted, Rejection> {
-        let ApprovalDecision { execution, is_granted, comment, artifacts } = decision.clone();
+        let ApprovalDecision { execution, is_granted, comment, artifacts, parameters: _ } = decision.clone();
         check_limit(
             "bytes of a comment",
             comment.as_deref().map_or(0, str::len),
@@ -69,21 +60,20 @@ impl ApplyContext<'_> {
         let subject = self.replica.approval_subject(open, artifacts);
         // The timer of an expired approval may not have been proposed yet.
         let has_expired = open.waits().any(|(until, _)| until <= self.at);
-        let (Some(run), Some(approval), Some(subject), false) =
+        let (Some(_), Some(approval), Some(subject), false) =
             (run, self.replica.approval_of(open), subject, has_expired)
         else {
             return Err(not_waiting);
         };
         let approver = self.owner();
-        if is_granted
-            && approval.not_requester
-            && self.replica.is_requester(self.tenant, &run.requesters, &approver)
-        {
+        if is_granted && approval.not_requester && self.replica.is_requester(open.run(), &approver) {
             return Err(Rejection::Workflow(WorkflowRejection::OwnRequest, Since));
         }
+        let parameters = self.values_of_approval(approval, decision)?;
+
         let task = open.task;
         let name = open.binding.as_ref().and_then(|binding| binding.step.clone()).unwrap_or_default();
-        let result = Some(self.result_of_approval(decision, &subject));
+        let result = Some(self.result_of_approval(decision, &subject, parameters.as_ref()));
         let subject = Box::new(subject);
         let decided = WorkflowEvent::ApprovalDecided {
             task,
@@ -93,6 +83,7 @@ impl ApplyContext<'_> {
             is_granted,
             comment,
             subject,
+            parameters,
         };
         let (end, status) = if is_granted {
             let ended = ended_without_worker(open.fired_at, self.at, None);
@@ -114,17 +105,45 @@ impl ApplyContext<'_> {
         Ok(Accepted::Execution { execution, status })
     }
 
+    /// The given values and the defaults of the others, if the decision grants an approval with parameters.
+    fn values_of_approval(
+        &self,
+        approval: &Approval,
+        decision: &ApprovalDecision,
+    ) -> Result<Option<Sealed>, Rejection> {
+        if !decision.is_granted || approval.parameters.is_empty() {
+            return Ok(None);
+        }
+        let check =
+            |text: &str| check_limit("bytes of an approval's values", text.len(), APPROVAL_VALUES_BYTES_MAX);
+        let given = decision.parameters.as_ref().and_then(Sealed::text).unwrap_or("{}");
+        check(given)?;
+
+        let (values, bytes) =
+            values_and_cost(&approval.parameters, Json::parse(given).as_ref(), &Json::null());
+        self.charge(JSON_BYTE_COST * (given.len() + bytes));
+        check(values.text().unwrap_or_default())?;
+        Ok(Some(values))
+    }
+
     /// The decision as JSON, for clients and for later steps. Its own event must be the next record.
-    fn result_of_approval(&self, decision: &ApprovalDecision, subject: &ApprovalSubject) -> Sealed {
+    fn result_of_approval(
+        &self,
+        decision: &ApprovalDecision,
+        subject: &ApprovalSubject,
+        parameters: Option<&Sealed>,
+    ) -> Sealed {
         let last = self.replica.tenants.get(self.tenant.0 as usize).map_or(0, |tenant| tenant.head.sequence);
+        let parameters = parameters.and_then(Sealed::text).map(|values| format!(r#","parameters":{values}"#));
         let text = format!(
-            r#"{{"decision":"{}","approver":{},"decided_at":"{}","comment":{},"digest":"{}","audit_seq":{}}}"#,
+            r#"{{"decision":"{}","approver":{},"decided_at":"{}","comment":{},"digest":"{}","audit_seq":{}{}}}"#,
             if decision.is_granted { "approved" } else { "rejected" },
             quoted(&self.owner()),
             self.at,
             decision.comment.as_deref().map_or_else(|| "null".to_owned(), quoted),
             subject.digest(),
             last + 1,
+            parameters.unwrap_or_default(),
         );
         Sealed::in_clear(text.into_bytes())
     }

@@ -131,7 +131,11 @@ impl Replica {
                 return Some(open);
             }
             found.extend(
-                task.rules.after.iter().flat_map(|after| &after.tasks).filter(|it| seen.insert(**it)),
+                task.rules
+                    .chained()
+                    .into_iter()
+                    .flat_map(|after| &after.tasks)
+                    .filter(|it| seen.insert(**it)),
             );
         }
         None

@@ -253,6 +253,7 @@ impl Case {
             extension.credentials = ["url".into()].into();
             extension.path = vec!["/opt/bin".into()];
             extension.millicpus = Some(500);
+            extension.has_stdout_result = true;
             extension.secrets_in_artifacts = vec!["a".into()];
             extension.checkout = (has_workspace && self.work == Work::Workspace).then(Box::default);
             extension.reboots = self.work == Work::Script && self.items == Items::Rollout;
@@ -276,8 +277,14 @@ impl Case {
             Vec::from_iter(names("p", self.producers()).map(|name| Step::new(name, noop.clone())));
         let producers = Vec::from_iter(names("p", self.producers()));
         for name in names("a", if self.graph == Graph::Approvals { CONDITIONAL_APPROVALS_MAX } else { 0 }) {
-            let approval =
-                Approval { role: Some("admin".into()), not_requester: true, expires: Some(SPAN_MAX) };
+            let asked = crate::task::parameters::Parameter { schema: "{}".into(), default: None, from: None };
+            let parameters = [("version".into(), asked)].into();
+            let approval = Approval {
+                role: Some("admin".into()),
+                not_requester: true,
+                expires: Some(SPAN_MAX),
+                parameters,
+            };
             let mut step = Step { needs: producers.clone(), ..Step::new(name, StepWork::Approval(approval)) };
             step.extension.change(|extension| extension.expression = self.expression(&self.paths(2), false));
             steps.push(step);

@@ -44,7 +44,7 @@ impl Seen {
             note! { self, parameter, Parameter { schema, default, from } }
         }
         for action in definition.action.leaves() {
-            note! { self, action.extension(), ActionExtension { script, inherited, workspace, reboots, uses, path, checkout, millicpus, secrets_in_artifacts, credentials } }
+            note! { self, action.extension(), ActionExtension { script, inherited, workspace, reboots, uses, path, checkout, millicpus, secrets_in_artifacts, credentials, has_stdout_result } }
         }
         definition.workspace().into_iter().for_each(|workspace| self.workspace(workspace));
         definition.hosts.iter().for_each(|hosts| self.hosts(hosts));
@@ -62,7 +62,7 @@ impl Seen {
         match &step.work {
             StepWork::Action(_) => {}
             StepWork::Approval(approval) => {
-                note! { self, approval, Approval { role, not_requester, expires } }
+                note! { self, approval, Approval { role, not_requester, expires, parameters } }
             }
             StepWork::Call(call, _) => {
                 note! { self, call, Call { task, parameters, author } }

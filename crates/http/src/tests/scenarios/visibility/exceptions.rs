@@ -119,6 +119,6 @@ fn the_manual_has_the_same_list() {
         table += &format!("| {relation} | {} |\n", facts.join(", "));
     }
     table += &format!("| {} | {} |\n\n", TAKEN_NAME.0, TAKEN_NAME.1);
-    let manual = include_str!("../../../../../../docs/operations/security.md");
-    assert!(manual.contains(&table), "docs/operations/security.md must have:{table}");
+    let manual = include_str!("../../../../../../docs/operations/permissions.md");
+    assert!(manual.contains(&table), "docs/operations/permissions.md must have:{table}");
 }

@@ -1,0 +1,44 @@
+//! API keys that do not work until somebody decides about them.
+
+use escapement_domain::identifier::TenantId;
+use escapement_domain::replica::Replica;
+use escapement_domain::replica::security::StoredApiKey;
+use escapement_domain::security::Suspension;
+use escapement_domain::timestamp::Timestamp;
+
+use super::{Problem, ProblemKind, Remedy};
+
+/// The suspended keys of a tenant. An expired key would not work anyway.
+pub(super) fn suspended_keys(tenant: TenantId, replica: &Replica, now: Timestamp) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for (_, stored) in replica.security().api_keys_of(tenant) {
+        if !stored.suspensions.is_empty() && stored.key.expires_at.is_none_or(|end| now < end) {
+            problems.push(suspended_key(tenant, replica, stored));
+        }
+    }
+    problems
+}
+
+fn suspended_key(tenant: TenantId, replica: &Replica, stored: &StoredApiKey) -> Problem {
+    let name = &stored.key.name;
+    let confirm = Remedy::of("let it work again with the same secret", &["token", "confirm", name]);
+    let rotate = Remedy::of("give it a new secret", &["token", "rotate", name]);
+    let revoke = Remedy::of("revoke it", &["token", "revoke", name]);
+
+    // A disabled user comes first, because confirming the key would let them in again.
+    let (cause, since, remedies) = match stored.suspensions.iter().find_map(Suspension::user) {
+        Some(user) => (
+            format!("the API key does not work, because {user} has its secret and is disabled"),
+            replica.security().disabled_users_of(tenant).find(|it| it.0 == user).map(|it| it.1.disabled_at),
+            vec![rotate, revoke, confirm],
+        ),
+        // The cluster was restored later than the tenant if that was in transit.
+        None => (
+            "the API key does not work, because it was restored or imported and is not confirmed".to_owned(),
+            replica.restored_at(tenant).max(replica.restored_at(TenantId::CLUSTER)),
+            vec![confirm, rotate, revoke],
+        ),
+    };
+    let since = since.unwrap_or(stored.issued_at());
+    Problem { remedies, ..Problem::new(ProblemKind::Suspended, name.clone(), name.to_string(), cause, since) }
+}
