@@ -220,7 +220,7 @@ fn a_backtest_predicts_what_a_node_then_does() {
     let tasks = |capacity: u8, overlap: &str| {
         format!(
             "pools: [{{name: db, capacity: {capacity}}}]\ntasks:\n\
-             - {{name: hog, trigger: {{type: event, name: go}}, priority: 9, overlap: {overlap}, resources: {{db: 1}}, action: {{type: process, shell: sleep 3}}}}\n\
+             - {{name: hog, trigger: {{type: event, name: go}}, priority: 9, overlap: {overlap}, resources: {{db: 1}}, action: {{type: process, shell: sleep 7}}}}\n\
              - {{name: payroll, trigger: {{type: after, tasks: [gate]}}, resources: {{db: 1}}, deadline: 2s, action: {{type: builtin, operation: noop}}}}\n\
              - {{name: gate, trigger: {{type: manual}}, action: {{type: builtin, operation: noop}}}}\n"
         )
