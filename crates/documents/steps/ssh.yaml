@@ -163,6 +163,8 @@ script: |
       [ -n "$ended" ] || [ $phase = killing ] || continue
 
       left=$(processes)
+      # A process shows no variables during its exec.
+      [ -n "$left" ] || { sleep 0.2 2>/dev/null || sleep 1; left=$(processes); }
       if [ -z "$left" ]; then [ -z "$ended" ] && continue; break; fi
       if [ $phase = running ] && [ $lingered -gt 5 ]; then
         echo 'ssh: killing the processes that the script has left behind:' $left >&2
@@ -170,7 +172,7 @@ script: |
       fi
       [ $phase != killing ] || kill -s KILL $left 2>/dev/null
     done
-    kill -s KILL $helpers
+    kill -s KILL $helpers 2>/dev/null
   ) >/dev/null &
   _watcher=$!
 
