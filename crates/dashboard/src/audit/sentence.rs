@@ -1,6 +1,6 @@
 //! Says in words what somebody did.
 //!
-//! An event carries the name of whoever sent its command, even if it is only a consequence, such as the pause after a
+//! An event names the user who sent its command, even if it is only a consequence, such as the pause after a
 //! worker's report. So only the events in [`ACTIONS`] are actions of their actor, and a test requires a decision for each type.
 
 use escapement_domain::event::Event;

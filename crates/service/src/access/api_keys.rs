@@ -111,7 +111,7 @@ pub(crate) fn suspension_error(cause: &Suspension) -> TokenError {
     }
 }
 
-/// Whoever gets a key's secret gets its rights, so they must have those already.
+/// A key's secret gives the caller the key's permissions, so the caller must have them already.
 fn may_get_secret(caller: &Caller, roles: &[Role]) -> Result<(), ServiceError> {
     // The key would not inherit the limits.
     if caller.principal.limits.is_some() {

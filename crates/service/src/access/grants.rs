@@ -87,7 +87,7 @@ fn may_give(caller: &Caller, granted: &GrantedRole) -> Result<(), ServiceError> 
 }
 
 impl<'a> AccessService<'a> {
-    /// A key has the grants on its name, so whoever gets its secret must be able to give them.
+    /// A key has the grants on its name, so a caller who gets its secret must be able to give those grants.
     pub(super) fn may_name_key(self, caller: &Caller, name: &str, remedy: &str) -> Result<(), ServiceError> {
         let custom = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
         let is_withheld = |grant: &Grant| {
