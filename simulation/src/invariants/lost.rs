@@ -41,6 +41,8 @@ struct Walk<'a> {
     last: Timestamp,
     /// The number of settled groups checked so far.
     walked: usize,
+    /// The number of triggered runs counted so far.
+    triggered: usize,
     /// The instants that were left to a host, and not returned.
     passed: BTreeSet<Timestamp>,
     /// When instants were last returned before the final pause, in simulated ms.
@@ -50,7 +52,8 @@ struct Walk<'a> {
 fn walk(evidence: &Evidence, task: TaskId, history: &TaskHistory) -> Result<(), String> {
     let first = history.segments.first().and_then(|segment| segment.next);
     let last = first.map_or(history.created_at, |next| history.created_at.min(Timestamp(next.0 - 1)));
-    let mut walk = Walk { task, history, runs: 0, last, walked: 0, passed: BTreeSet::new(), returned: 0 };
+    let mut walk =
+        Walk { task, history, runs: 0, last, walked: 0, triggered: 0, passed: BTreeSet::new(), returned: 0 };
     for (place, segment) in history.segments.iter().enumerate() {
         let expected_at_pause = walk.through(evidence, place, segment)?;
         let replaced = history.segments.get(place + 1).map(|next| next.from);
@@ -83,19 +86,36 @@ impl Walk<'_> {
         let mut expected = segment.next.filter(|_| !self.is_exhausted(segment));
         let mut expected_at_pause = expected;
         self.nothing_overdue(place, expected)?;
-        while let Some(group) = self.history.settled.get(self.walked).filter(|group| group.segment == place) {
-            expected = if group.fate == Settlement::Returned {
-                self.take_back(evidence, group, expected)?
-            } else {
-                self.step(segment, &timetable, group, expected)?
+        loop {
+            let run = self.history.triggered.get(self.triggered);
+            let run = run.filter(|run| run.segment == place && run.settled == self.walked);
+            let group = self.history.settled.get(self.walked).filter(|group| group.segment == place);
+            let at = match (run, group) {
+                (Some(run), _) => {
+                    self.triggered += 1;
+                    self.runs += 1;
+                    if self.is_exhausted(segment) {
+                        expected = None;
+                    }
+                    run.at
+                }
+                (None, Some(group)) => {
+                    expected = if group.fate == Settlement::Returned {
+                        self.take_back(evidence, group, expected)?
+                    } else {
+                        self.step(segment, &timetable, group, expected)?
+                    };
+                    self.walked += 1;
+                    group.at
+                }
+                (None, None) => break,
             };
-            self.walked += 1;
+
             self.nothing_overdue(place, expected)?;
-            if group.at <= evidence.quiesced {
+            if at <= evidence.quiesced {
                 expected_at_pause = expected;
             }
         }
-        self.runs += self.history.triggered.get(&place).copied().unwrap_or_default();
         Ok(expected_at_pause)
     }
 
@@ -203,7 +223,7 @@ impl Walk<'_> {
     fn nothing_overdue(&self, place: usize, expected: Option<Timestamp>) -> Result<(), String> {
         let mut ends = self.history.ends.iter();
         let overdue = ends.find_map(|end| {
-            let here = end.segment == place && end.settled == self.walked;
+            let here = end.segment == place && end.settled == self.walked && end.triggered == self.triggered;
             let due = expected.into_iter().chain(end.moved).min()?;
             (here && due <= end.stamp).then_some((end, due))
         });

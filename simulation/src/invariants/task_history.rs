@@ -95,10 +95,23 @@ pub(super) struct End {
     pub(super) segment: usize,
     /// How many of [`TaskHistory::settled`] came before.
     pub(super) settled: usize,
+    /// How many of [`TaskHistory::triggered`] came before.
+    pub(super) triggered: usize,
     /// The record's timestamp.
     pub(super) stamp: Timestamp,
     /// The earliest target time of a moved occurrence that had not run.
     pub(super) moved: Option<Timestamp>,
+}
+
+/// A run that an event or an upstream task triggered. It counts for `max_runs` as a scheduled one does.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Triggered {
+    /// The index of the definition.
+    pub(super) segment: usize,
+    /// How many of [`TaskHistory::settled`] came before.
+    pub(super) settled: usize,
+    /// When it was committed, in simulated ms.
+    pub(super) at: u64,
 }
 
 /// The history of one task.
@@ -122,8 +135,8 @@ pub(super) struct TaskHistory {
     pub(super) cancelled: bool,
     /// The target times of moved occurrences that have not run, by scheduled time.
     pub(super) moved: BTreeMap<Timestamp, Timestamp>,
-    /// How often events or upstream tasks triggered it, by definition index.
-    pub(super) triggered: BTreeMap<usize, u32>,
+    /// The runs that events or upstream tasks triggered, in order.
+    pub(super) triggered: Vec<Triggered>,
     /// How often it fired, excluding manual starts and backfills.
     runs: u32,
     /// When its last loan ended, in simulated ms.
@@ -178,7 +191,8 @@ impl TaskHistory {
         let segment = self.segments.len().saturating_sub(1);
         let settled = self.settled.len();
         let moved = self.moved.values().min().copied();
-        self.ends.push(End { what, segment, settled, stamp: record.header.at, moved });
+        let triggered = self.triggered.len();
+        self.ends.push(End { what, segment, settled, triggered, stamp: record.header.at, moved });
     }
 
     /// Once `max_runs` is reached, pending moves are dropped.
@@ -260,7 +274,8 @@ fn apply_record(history: &mut TaskHistory, record: &Record, at: u64, format: u8)
             occurrence: Occurrence::Event(_) | Occurrence::After { .. } | Occurrence::Joined { .. },
             ..
         } => {
-            *history.triggered.entry(history.segments.len().saturating_sub(1)).or_default() += 1;
+            let segment = history.segments.len().saturating_sub(1);
+            history.triggered.push(Triggered { segment, settled: history.settled.len(), at });
             history.runs += 1;
             history.drop_moves_if_exhausted();
         }
