@@ -11,6 +11,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use chrono_tz::{TZ_VARIANTS, Tz};
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::schedule::{ZoneData, ZoneDataError, adopt, zone_data_version};
 
 /// The variable that gives the directory to commands that read no configuration. It also overrides a node's
@@ -112,7 +113,7 @@ impl ZoneSources {
         let mut candidates: Vec<_> =
             configured.into_iter().chain([own]).chain(of(&self.system, "the system".into())).collect();
         candidates.retain(|candidate| *candidate.version > *zone_data_version());
-        candidates.sort_by(|one, other| other.version.cmp(&one.version));
+        candidates.shared_sort_by(|one, other| other.version.cmp(&one.version));
         candidates
     }
 }

@@ -26,6 +26,8 @@
 
 pub mod agent;
 pub mod attempt;
+#[doc(hidden)]
+pub mod concurrency;
 pub mod disk_space;
 pub mod dispatcher;
 pub mod event_log;

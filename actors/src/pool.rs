@@ -5,6 +5,7 @@
 //! Invariants: a tenant occupies at most a quarter of a lane's threads; tenants take turns at the free ones; a request is refused
 //! only before it has submitted a command.
 
+use std::any::Any;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -80,18 +81,27 @@ impl Pool {
             return work();
         }
 
-        let (sender, outcome) = oneshot::channel();
-        let piece = move || {
-            if !sender.is_closed() {
-                drop(sender.send(catch_unwind(AssertUnwindSafe(work))));
-            }
-        };
-        submit(lane, tenant, Box::new(piece)).await;
-        match outcome.await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(panic)) => resume_unwind(panic),
-            Err(_) => unreachable!("the pool runs every piece for which somebody waits"),
+        let outcome = run_erased(lane, tenant, Box::new(move || -> Erased { Box::new(work()) })).await;
+        let Ok(outcome) = outcome.downcast::<T>() else { unreachable!("the work returns a `T`") };
+        *outcome
+    }
+}
+
+/// The result of some work, without its type, so that the channel for it is compiled once.
+type Erased = Box<dyn Any + Send>;
+
+async fn run_erased(lane: Lane, tenant: &str, work: Box<dyn FnOnce() -> Erased + Send>) -> Erased {
+    let (sender, outcome) = oneshot::channel();
+    let piece = move || {
+        if !sender.is_closed() {
+            drop(sender.send(catch_unwind(AssertUnwindSafe(work))));
         }
+    };
+    submit(lane, tenant, Box::new(piece)).await;
+    match outcome.await {
+        Ok(Ok(outcome)) => outcome,
+        Ok(Err(panic)) => resume_unwind(panic),
+        Err(_) => unreachable!("the pool runs every piece for which somebody waits"),
     }
 }
 

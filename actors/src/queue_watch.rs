@@ -54,7 +54,7 @@ impl QueueWatch {
         let rows = Arc::downgrade(&watch.0);
         let machine_of_task = Arc::downgrade(machine);
         let ((), mut applied) = machine.subscribe(|_, _| ());
-        tokio::task::spawn_local(async move {
+        crate::concurrency::spawn_local(async move {
             while let Some(entry) = applied.recv().await {
                 if entry.restored || !entry.records.is_empty() {
                     let Some(()) = wake_waiters(&rows, &machine_of_task) else { return };

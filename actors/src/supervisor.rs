@@ -44,7 +44,7 @@ impl<A: Actor<Context = Context<A>>> Supervised<A> {
         let (first, mut ended) = lifeline();
         let address = Arc::new(Mutex::new(build(first).start()));
         let weak_address = Arc::downgrade(&address);
-        tokio::task::spawn_local(async move {
+        crate::concurrency::spawn_local(async move {
             loop {
                 // The sender is never used: this resolves when the actor was dropped.
                 let _ = ended.await;

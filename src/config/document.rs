@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::configuration::Settings;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
@@ -338,7 +339,7 @@ impl Document {
             };
             section.entries.iter().map(setting)
         })
-        .collect()
+        .collect_tree()
     }
 
     fn section_mut(&mut self, name: &'static str) -> &mut Section {

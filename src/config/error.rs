@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::spelling::distance;
 
 /// The configuration cannot be loaded. Do not fall back to another one.
@@ -104,7 +105,7 @@ impl ConfigFieldErrors {
 
     /// Returns the errors in file order.
     pub(super) fn into_error(mut self) -> ConfigError {
-        self.found.sort_by(|left, right| left.place.cmp(&right.place));
+        self.found.shared_sort_by(|left, right| left.place.cmp(&right.place));
         ConfigError::Faulty(self.found)
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Component, Path, PathBuf};
 
 use escapement_domain::agent::Labels;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::limits::{LABEL_BYTES_MAX, LABELS_MAX};
 use reqwest::Url;
@@ -48,7 +49,7 @@ pub(super) fn read(
     }
     let mut nodes: Vec<NodeConfig> =
         sections.iter().filter_map(|section| read_one(section, directory, scheme, errors)).collect();
-    nodes.sort_by_key(|node| node.id);
+    nodes.shared_sort_by_key(|node| node.id);
     reject_duplicates(sections, errors);
     nodes
 }

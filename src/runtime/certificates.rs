@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency;
 use escapement_http::ServerControl;
 use escapement_security::{Identity, PeerTls, expiry};
 use escapement_service::CertificateEnd;
@@ -39,7 +40,7 @@ impl Certificates {
         let certificates = Arc::new(Self { tls: Mutex::new(tls), ends, server });
         if has_files {
             let watched = certificates.clone();
-            actix_web::rt::spawn(async move {
+            concurrency::spawn_local(async move {
                 loop {
                     for warning in watched.expiry_warnings() {
                         tracing::warn!("{warning}");

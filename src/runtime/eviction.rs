@@ -15,6 +15,7 @@ use std::time::Duration;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
 use escapement_agent::{WORKSPACES, disk_usage, paced};
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_executor::{evict, execution_of_directory, is_evicted, run_of_workspace};
 
@@ -99,7 +100,7 @@ fn choose(mut files: Vec<ProgramFiles>, lack: u64, allowance: u64) -> Vec<Progra
     let mut wanted = lack.min(total.saturating_sub(allowance));
 
     // Kept workspaces form a group that precedes all tenants.
-    files.sort_by_key(|files| files.bytes);
+    files.shared_sort_by_key(|files| files.bytes);
     let mut groups = BTreeMap::<_, (u64, Vec<_>)>::new();
     for files in files {
         let (bytes, members) = groups.entry((files.is_kept, files.tenant)).or_default();

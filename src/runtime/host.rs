@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::agent::AgentDependencies;
+use escapement_actors::concurrency;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::machine::Machine;
 use escapement_agent::{
@@ -77,7 +78,7 @@ impl NodeHost {
             settings: settings.subscribe(),
             stop: stop.clone(),
         };
-        let task = tokio::spawn(async move {
+        let task = concurrency::spawn(async move {
             if let Err(error) = host.run_when_needed().await {
                 tracing::error!(%error, "this node cannot run tasks with `hosts`, `lost_after` or `workspace` until it is restarted");
             }
@@ -160,7 +161,7 @@ impl Host {
         let supervisors = DiskSupervisors::open(&self.directory, self.settings.clone(), self.input_source())?;
         let mut settings = self.settings.clone();
         let (reports, report) = watch::channel(settings.borrow().report());
-        tokio::spawn(async move {
+        concurrency::spawn(async move {
             while settings.changed().await.is_ok() {
                 reports.send_replace(settings.borrow().report());
             }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency;
 use escapement_actors::ports::Clock as _;
 use escapement_node::clock::SystemClock;
 use escapement_security::{KEY_BYTES_MAX, Keys, write_secret};
@@ -67,7 +68,7 @@ impl JwksFetcher {
         }
         let server = Arc::new(Self { url, client, keys: keys.clone(), cache, backoff, changed });
         let on_demand = server.clone();
-        actix_web::rt::spawn(async move {
+        concurrency::spawn_local(async move {
             loop {
                 let wait = server.renew().await;
                 tokio::time::sleep(wait).await;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use escapement_actors::concurrency;
 use escapement_actors::ports::Entropy;
 use escapement_domain::capability::Capability;
 use escapement_node::assembly::Node;
@@ -42,7 +43,7 @@ pub(super) fn watch_token_keys(
 ) -> Result<Keys, reqwest::Error> {
     match source {
         KeySource::KeyFile(ref path) | KeySource::KeySetFile(ref path) => {
-            actix_web::rt::spawn(follow_file(path.clone(), source, keys.clone(), changed));
+            concurrency::spawn_local(follow_file(path.clone(), source, keys.clone(), changed));
             Ok(keys)
         }
         KeySource::KeySetUrl(url) => JwksFetcher::follow(url, keys, data, changed),

@@ -12,6 +12,7 @@ mod components;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 
+use escapement_actors::concurrency;
 use escapement_agent::HostSettings;
 use escapement_domain::configuration::Settings;
 use escapement_domain::replica::Replica;
@@ -120,13 +121,13 @@ impl Reloader {
             host,
         });
         self.components.get_or_init(|| Arc::downgrade(&components));
-        actix_web::rt::spawn(record_settings(
+        concurrency::spawn_local(record_settings(
             node.service.clone(),
             self.node_config.id,
             self.settings.subscribe(),
         ));
         let hangups = signal(SignalKind::hangup());
-        actix_web::rt::spawn(async move {
+        concurrency::spawn_local(async move {
             let _components = components;
             match hangups {
                 Ok(mut hangups) => {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use escapement_actors::concurrency;
 use escapement_documents::tasks::REPORT_PERIODS;
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::Reports;
@@ -49,7 +50,7 @@ pub(super) fn reports(service: Service) -> Reports {
     Arc::new(move |_, execution, parameters| {
         // Aborted when the attempt is dropped.
         let building =
-            AbortOnDropHandle::new(actix_web::rt::spawn(make(service.clone(), execution, parameters)));
+            AbortOnDropHandle::new(concurrency::spawn_local(make(service.clone(), execution, parameters)));
         Box::pin(async move { building.await.map_err(|error| error.to_string())? })
     })
 }

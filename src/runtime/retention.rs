@@ -13,6 +13,7 @@ use escapement_actors::machine::Machine;
 use escapement_actors::persistence::Failure;
 use escapement_actors::ports::Clock;
 use escapement_actors::projection::{Projections, Pruned, PrunedEvents};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::Replica;
 use escapement_domain::shard::original_of;
@@ -288,7 +289,7 @@ impl EventRetention {
         let _pruning = self.pruning.lock().await;
         let before = self.machine.read(|state| {
             let with_cutoff = |tenant| Some((tenant, cutoff(state.tenant_name(tenant)?)?));
-            prunable_chains(state).into_iter().filter_map(with_cutoff).collect()
+            prunable_chains(state).into_iter().filter_map(with_cutoff).collect_tree()
         });
         let PrunedEvents { archived, removed } = self.projections.prune_events(before).await?;
         if archived + removed > 0 {

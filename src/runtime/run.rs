@@ -10,11 +10,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock as _;
 use escapement_actors::projection::Projections;
 use escapement_agent::allocator;
 use escapement_agent::service_manager::{notify_ready, notify_restarting, notify_stopping};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::NodeId;
 use escapement_executor::{keep_files_private, take_all_descriptors};
 use escapement_http::{OnceLink, ServeError, ServeOptions};
@@ -312,7 +314,7 @@ async fn serve(
     let timer = PruneTimer { disk_space, service: node.service.clone() };
     spawn_background_tasks(&config, &node_config, &node, metrics, traces.spans.clone(), &timer);
     let host = NodeHost::start(&config, &node_config, &node, timer.disk_space.clone());
-    actix_web::rt::spawn(ArtifactUpkeep::new(artifacts, &node, &config).run(timer));
+    concurrency::spawn_local(ArtifactUpkeep::new(artifacts, &node, &config).run(timer));
     if let Some(reloader) = reloader {
         reloader.follow(&node, keys, server.control(), certificates, host.settings.clone());
     }
@@ -414,41 +416,41 @@ fn spawn_background_tasks(
 ) {
     let service = node.service.clone();
     let id = node_config.id;
-    actix_web::rt::spawn(async move { service.audit_service().write_activities(id).await });
+    concurrency::spawn_local(async move { service.audit_service().write_activities(id).await });
     let service = node.service.clone();
-    actix_web::rt::spawn(async move { service.schedule_service().keep_schedules_indexed().await });
+    concurrency::spawn_local(async move { service.schedule_service().keep_schedules_indexed().await });
     let machine = node.machine.clone();
     let projections = node.projections.clone();
-    actix_web::rt::spawn(Retention::of(config).run(machine.clone(), projections.clone(), timer.clone()));
-    actix_web::rt::spawn(keep_second_copies(node.service.clone(), file_retention(config)));
-    actix_web::rt::spawn(record_own_samples(node.service.clone(), node.id, node_config.data.clone()));
+    concurrency::spawn_local(Retention::of(config).run(machine.clone(), projections.clone(), timer.clone()));
+    concurrency::spawn_local(keep_second_copies(node.service.clone(), file_retention(config)));
+    concurrency::spawn_local(record_own_samples(node.service.clone(), node.id, node_config.data.clone()));
     node.service.alert_service().watch_disks(config.keep_history_bytes());
-    actix_web::rt::spawn(EventRetention::new(config, &node_config.data, node).run(timer.clone()));
+    concurrency::spawn_local(EventRetention::new(config, &node_config.data, node).run(timer.clone()));
     let group = node.group.clone();
     let data = node_config.data.clone();
     let eraser = Eraser { machine: machine.clone(), projections: projections.clone(), group, data };
-    actix_web::rt::spawn(eraser.run());
-    actix_web::rt::spawn(
+    concurrency::spawn_local(eraser.run());
+    concurrency::spawn_local(
         LogCompaction::new(node, &node_config.data, timer.disk_space.clone(), &log_options(config)).run(),
     );
     start_evicting(node_config.data.clone(), &node.machine, timer.disk_space.clone());
-    actix_web::rt::spawn(keep_spare_space(node_config.data.clone(), timer.disk_space.clone()));
-    actix_web::rt::spawn(
+    concurrency::spawn_local(keep_spare_space(node_config.data.clone(), timer.disk_space.clone()));
+    concurrency::spawn_local(
         Repairs::of(&node_config.data).keep_submitting(node.service.clone(), node_config.id),
     );
-    actix_web::rt::spawn(record_recoveries(
+    concurrency::spawn_local(record_recoveries(
         node.group.clone(),
         Repairs::of(&node_config.data),
         metrics.clone(),
     ));
-    actix_web::rt::spawn(Scrub::new(config, &node_config.data, node, metrics.clone()).run());
-    actix_web::rt::spawn(count_outcomes(machine.clone(), metrics.clone()));
-    actix_web::rt::spawn(trace_executions(machine.clone(), spans, metrics.clone()));
-    actix_web::rt::spawn(log_cluster_changes(node.group.clone(), config.raft.heartbeat));
-    actix_web::rt::spawn(super::memory::keep_limits_current(node, timer.disk_space.clone()));
+    concurrency::spawn_local(Scrub::new(config, &node_config.data, node, metrics.clone()).run());
+    concurrency::spawn_local(count_outcomes(machine.clone(), metrics.clone()));
+    concurrency::spawn_local(trace_executions(machine.clone(), spans, metrics.clone()));
+    concurrency::spawn_local(log_cluster_changes(node.group.clone(), config.raft.heartbeat));
+    concurrency::spawn_local(super::memory::keep_limits_current(node, timer.disk_space.clone()));
     sample_raft_on_scrape(node.group.clone(), &metrics);
-    actix_web::rt::spawn(super::task_health::sample(node.service.clone(), metrics.clone()));
-    actix_web::rt::spawn(sample_gauges(machine, projections, metrics));
+    concurrency::spawn_local(super::task_health::sample(node.service.clone(), metrics.clone()));
+    concurrency::spawn_local(sample_gauges(machine, projections, metrics));
 }
 
 /// If the read models are damaged, logs that once, records the rebuild and returns the error.
@@ -491,7 +493,7 @@ async fn peers(
     log_runtime: &Runtime,
 ) -> Result<(Arc<dyn Transport>, Formation), RunError> {
     let together =
-        || Formation::Together(config.nodes.iter().map(|node| (node.id.0, address_of(node))).collect());
+        || Formation::Together(config.nodes.iter().map(|node| (node.id.0, address_of(node))).collect_tree());
     if membership == Membership::Alone {
         let transport = MemoryNetwork::new().connect(directory.local(), "itself");
         return Ok((Arc::new(transport), together()));
@@ -503,7 +505,8 @@ async fn peers(
         log_runtime.spawn(async move { TcpTransport::listen_secured(local, &listen, securing).await });
     let listened = listening.await.unwrap_or_else(|error| Err(std::io::Error::other(error)));
     // The configured addresses are the fallback for peers that moved while no leader could record it.
-    let configured_addresses = config.nodes.iter().map(|node| (node.id.0, node.peer.to_string())).collect();
+    let configured_addresses =
+        config.nodes.iter().map(|node| (node.id.0, node.peer.to_string())).collect_tree();
     let transport =
         listened.map_err(listen_error(node_config.listen.1))?.with_fallback_addresses(configured_addresses);
     // The membership can have addresses that the file lacks, and `cluster add-node` can name any.
@@ -535,11 +538,11 @@ async fn enter_cluster(node: &Node, config: &NodeConfig, membership: Membership)
         // Bounded, because signals and failures are handled only afterwards.
         let _ = tokio::time::timeout(OPTIONAL_STEP_TIMEOUT, registration(node, config)).await;
     } else {
-        actix_web::rt::spawn(announce_address(node.group.clone(), config.id, address_of(config)));
+        concurrency::spawn_local(announce_address(node.group.clone(), config.id, address_of(config)));
     }
 
     let service = node.service.clone();
-    actix_web::rt::spawn(registration(node, config).map(move |()| service.set_starting(false)));
+    concurrency::spawn_local(registration(node, config).map(move |()| service.set_starting(false)));
 }
 
 /// Samples the gauges once per second.

@@ -9,6 +9,7 @@ use chrono::{Datelike as _, NaiveDate, Timelike as _};
 
 use crate::agent::protocol::Order;
 use crate::capability::Capability;
+use crate::collecting::CollectTree as _;
 use crate::counting::RunDates;
 use crate::day::Day;
 use crate::execution::state::Execution;
@@ -328,7 +329,7 @@ impl RunValues {
         if !self.members.is_empty() {
             let members =
                 self.members.iter().map(|(pool, it)| (pool.to_string(), Json::Text(it.to_string())));
-            entries.insert(MEMBER.to_owned(), Json::Object(members.collect()));
+            entries.insert(MEMBER.to_owned(), Json::Object(members.collect_tree()));
         }
         Some(AttemptValues {
             document: format!(r#"{{"run":{},{others}"#, Json::Object(entries)),

@@ -17,6 +17,7 @@ use escapement_domain::agent::protocol::{
 };
 use escapement_domain::capability::Capability;
 use escapement_domain::codec;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::planted::{self, Bug};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -75,7 +76,7 @@ impl Loans {
                 "the data directory is a copy, so no offline schedule runs until the cluster responds"
             );
         }
-        let entries = Mutex::new(ledger.load().into_iter().map(read).collect());
+        let entries = Mutex::new(ledger.load().into_iter().map(read).collect_tree());
         let (loaded_at, exchanged, decided) = (clock.monotonic(), Notify::new(), Notify::new());
         let time = Mutex::new(SteadyTime::new(clock.now(), loaded_at));
         let paused_until = Mutex::new(loaded_at + FIRST_CONTACT_TIMEOUT);

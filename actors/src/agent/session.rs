@@ -11,6 +11,7 @@ use escapement_domain::agent::protocol::{
 };
 use escapement_domain::agent::{AgentEnd, AgentReport};
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::identifier::{TaskId, TenantId};
@@ -258,7 +259,7 @@ impl Session {
                 },
             )
         };
-        self.known = response.attempts.iter().map(known).collect();
+        self.known = response.attempts.iter().map(known).collect_tree();
         self.declined.clear();
         let mut journal = BTreeSet::new();
         for local in self.supervisors.attempts() {

@@ -40,6 +40,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};
 use parking_lot::{Mutex, RwLock};
@@ -168,7 +169,8 @@ impl EventLog {
     /// Returns the same log with the given expected hash chain heads.
     #[must_use]
     pub fn known_to_end_at(self, heads: BTreeMap<TenantId, ChainHead>) -> Self {
-        let chains = heads.into_iter().map(|(tenant, head)| (tenant, (self.begin(tenant), head))).collect();
+        let chains =
+            heads.into_iter().map(|(tenant, head)| (tenant, (self.begin(tenant), head))).collect_tree();
         Self { chains: Self::chains(chains), ..self }
     }
 
@@ -188,7 +190,7 @@ impl EventLog {
 
     fn chains(known: BTreeMap<TenantId, (ChainHead, ChainHead)>) -> RwLock<Chains> {
         let chains = known.into_iter().map(|(tenant, (begin, head))| (tenant, Chain::between(begin, head)));
-        RwLock::new(Chains { by_tenant: chains.collect(), ..Chains::default() })
+        RwLock::new(Chains { by_tenant: chains.collect_tree(), ..Chains::default() })
     }
 
     /// Finds the start and end of each hash chain.
@@ -251,7 +253,7 @@ impl EventLog {
     /// Returns the local head of each hash chain.
     #[must_use]
     pub fn heads(&self) -> BTreeMap<TenantId, ChainHead> {
-        self.chains.read().by_tenant.iter().map(|(tenant, chain)| (*tenant, chain.head)).collect()
+        self.chains.read().by_tenant.iter().map(|(tenant, chain)| (*tenant, chain.head)).collect_tree()
     }
 
     /// Returns the ranges that the replicated state knows and this log lacks.

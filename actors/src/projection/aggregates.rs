@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
 use escapement_domain::codec::{self, CodecError, Since};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::execution::usage::Usage;
 use serde::{Deserialize, Serialize};
@@ -168,7 +169,7 @@ impl ExecutionAggregates {
     /// Returns the non-zero counts by status.
     #[must_use]
     pub fn by_status(&self) -> BTreeMap<&'static str, u64> {
-        self.counts.iter().map(|(status, count)| (status.name(), *count)).collect()
+        self.counts.iter().map(|(status, count)| (status.name(), *count)).collect_tree()
     }
 
     /// Returns the total count.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use escapement_domain::capability::Capability;
 use escapement_domain::codec;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::ChainHead;
 use escapement_domain::replica::Replica;
@@ -219,7 +220,7 @@ fn read_whole(
             Checkpoint { sequence: chain.head.sequence, log_index: header.log_index, deferred_since: None },
         )
     });
-    let models = Models::starting_at(folded.collect(), statistics, open);
+    let models = Models::starting_at(folded.collect_tree(), statistics, open);
     Ok((header, models, replica))
 }
 

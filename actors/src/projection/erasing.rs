@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::replica::Deletion;
 
@@ -144,7 +145,7 @@ pub(super) fn erase_in_base(core: &Arc<Core>, tenant: TenantId, deletion: Deleti
         let mut base = Base::open(&known)?.limit_ledgers(core)?;
         base.forget(tenant)?;
         let begins = (0..).map(TenantId).zip(known.header().chains.iter().map(|chain| chain.begin));
-        let staged = base.stage(core.files.clone(), &begins.collect::<BTreeMap<_, _>>());
+        let staged = base.stage(core.files.clone(), &begins.collect_tree::<BTreeMap<_, _>>());
         staged.and_then(|staged| staged.publish()).map_err(Failure::Files)
     })
 }

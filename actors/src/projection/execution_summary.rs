@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 
 use escapement_domain::codec::{self, CodecError, Since};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::execution::usage::Usage;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -153,7 +154,7 @@ pub(super) fn failures(
         limit,
     );
     let mut found: BTreeMap<ExecutionId, TaskId> =
-        in_memory.into_iter().map(|row| (row.id, row.task)).collect();
+        in_memory.into_iter().map(|row| (row.id, row.task)).collect_tree();
     for status in Status::FAILURES {
         let prefix = keys::status(tenant, status);
         each(storage, Tree::ExecutionStatuses, prefix, &range, limit, |id, task| {

@@ -15,6 +15,7 @@ use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
 use escapement_domain::extension::EventExtension;
@@ -488,7 +489,7 @@ impl Executions {
             let newest = entries.range((tenant, range.start)..(tenant, range.end)).rev();
             rows.extend(newest.map(|(_, entry)| &entry.row).filter(|row| matches(row)).take(limit).cloned());
         }
-        rows.sort_by_key(|row| Reverse(row.id));
+        rows.shared_sort_by_key(|row| Reverse(row.id));
         rows.truncate(limit);
         rows
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::ChainHead;
 use escapement_domain::timestamp::Timestamp;
@@ -245,7 +246,7 @@ fn prune_events(core: &Core, old: &BTreeMap<TenantId, ExpiredFiles>) -> Result<P
     }
     let begin = |tenant: TenantId| old.get(&tenant).map_or_else(|| log.begin(tenant), |old| old.last);
     let begins: BTreeMap<TenantId, ChainHead> =
-        log.heads().into_keys().map(|tenant| (tenant, begin(tenant))).collect();
+        log.heads().into_keys().map(|tenant| (tenant, begin(tenant))).collect_tree();
     let base = base.stage(core.files.clone(), &begins).map_err(Failure::Files)?;
     // Readers wait while it is published, so the long sync comes first.
     core.files.sync().map_err(Failure::Files)?;

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -112,7 +113,7 @@ impl Quarters {
     /// Resets all of a tenant's counts.
     pub(super) fn forget(&mut self, tenant: TenantId, storage: &dyn Storage) -> Result<(), Failure> {
         let mut known: BTreeSet<Key> =
-            self.changed.range((tenant, 0)..=(tenant, u64::MAX)).map(|(key, _)| *key).collect();
+            self.changed.range((tenant, 0)..=(tenant, u64::MAX)).map(|(key, _)| *key).collect_tree();
         known.extend(stored(storage, tenant, 0..u64::MAX)?.into_iter().map(|(number, _)| (tenant, number)));
         self.live.forget(tenant);
         self.dirty.extend(&known);
@@ -157,7 +158,7 @@ impl Quarters {
         let changed = self.changed.range((tenant, range.start)..(tenant, range.end));
         found.extend(changed.map(|((_, number), aggregates)| (*number, aggregates.clone())));
         found.retain(|_, aggregates| !aggregates.is_empty());
-        Ok(found.into_iter().map(|(number, aggregates)| (begin(number), aggregates)).collect())
+        Ok(found.into_iter().map(|(number, aggregates)| (begin(number), aggregates)).collect_tree())
     }
 
     /// Adds to a batch the removal of up to `limit` quarters that ended before a cutoff, except those with

@@ -7,6 +7,7 @@
 use std::io;
 
 use escapement_boxed::boxed;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -92,7 +93,7 @@ impl Projections {
         let newest_first = |tenant| core.log.extents(tenant).into_iter().rev().enumerate();
         let mut extents: Vec<(usize, Extent)> = core.log.heads().into_keys().flat_map(newest_first).collect();
         extents.retain(|(_, extent)| extent.kind == ExtentKind::Finished && !is_archived(core, extent));
-        extents.sort_by_key(|(age, _)| *age);
+        extents.shared_sort_by_key(|(age, _)| *age);
         let mut verified = 0;
         for (_, extent) in extents {
             if verified >= bytes {

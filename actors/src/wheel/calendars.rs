@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Request;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
@@ -37,7 +38,7 @@ impl CalendarChecks {
     /// Checks every calendar at once.
     pub(super) fn of(replica: &Replica) -> Self {
         let keys = replica.enforced_calendars().map(|(tenant, name, _)| (tenant, name.clone()));
-        let times: BTreeMap<_, _> = keys.map(|key| (key, Timestamp::MIN)).collect();
+        let times: BTreeMap<_, _> = keys.map(|key| (key, Timestamp::MIN)).collect_tree();
         Self { next: times.values().min().copied(), times }
     }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::limits::NOTIFICATIONS_DUE_PER_COMMAND_MAX;
@@ -31,7 +32,8 @@ pub(super) struct IncidentTimers {
 
 impl IncidentTimers {
     pub(super) fn of(replica: &Replica) -> Self {
-        let changed = replica.notifications().all().map(|(tenant, name, _)| (tenant, name.clone())).collect();
+        let changed =
+            replica.notifications().all().map(|(tenant, name, _)| (tenant, name.clone())).collect_tree();
         Self { changed, ..Self::default() }
     }
 

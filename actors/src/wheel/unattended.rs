@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Request;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Holder;
@@ -59,7 +60,7 @@ impl UnattendedQueues {
                 let since = self.since.get(&key).copied().unwrap_or(now);
                 (key, since)
             });
-        self.since = lacking.collect();
+        self.since = lacking.collect_tree();
         let expired = self.since.iter().filter(|(_, since)| **since + ATTENDANCE_GRACE.into() <= now);
         let unattended: Vec<_> =
             expired.map(|(key, _)| key.clone()).take(ATTENDANCES_PER_COMMAND_MAX).collect();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::agent::{AgentDependencies, Ledger as _, Supervisors};
+use escapement_actors::concurrency;
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_domain::agent::AgentReport;
@@ -136,7 +137,7 @@ fn stop_signal() -> Result<CancellationToken, Failure> {
         (install(SignalKind::terminate())?, install(SignalKind::interrupt())?);
     let stop = CancellationToken::new();
     let fire = stop.clone();
-    tokio::spawn(async move {
+    concurrency::spawn(async move {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
@@ -184,7 +185,7 @@ async fn start(
     let report = reloader.report.subscribe();
     // A reload can correct the address at which the join keeps failing.
     if let Some((hangups, source)) = hangups.zip(source) {
-        tokio::spawn(reloader.run(hangups, source));
+        concurrency::spawn(reloader.run(hangups, source));
     }
 
     // Before the join, so that a cluster that is down does not fail the unit.
@@ -218,7 +219,7 @@ async fn serve(config: AgentConfig, source: Option<ConfigSource>) -> Result<(), 
     let ledger = Arc::new(ledger);
     let name = cluster.key.name.clone();
     println!("Agent {name} (tenant {}) is running", cluster.key.tenant);
-    tokio::spawn(report_samples(cluster.clone(), data.clone()));
+    concurrency::spawn(report_samples(cluster.clone(), data.clone()));
     let dependencies = AgentDependencies {
         cluster: sweeping_workspaces(Arc::new(cluster), &data),
         supervisors: supervisors.clone(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use escapement_actors::concurrency;
 use sd_notify::{NotifyState, notify, watchdog_enabled};
 
 /// Watchdog pings per watchdog timeout.
@@ -23,7 +24,7 @@ pub fn notify_ready() {
     let Some(watchdog_timeout) = watchdog_enabled() else { return };
     // The process may have restarted itself with a longer one.
     set_watchdog(watchdog_timeout);
-    tokio::spawn(async move {
+    concurrency::spawn(async move {
         loop {
             notify_systemd(NotifyState::Watchdog);
             tokio::time::sleep(watchdog_timeout / PINGS_PER_TIMEOUT).await;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::agent::{LocalAttempt, Supervisors};
+use escapement_actors::concurrency;
 use escapement_actors::ports::{AttemptFailure, Clock as _};
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{AttemptId, Chunk, EncodedOrder, Position};
@@ -130,7 +131,7 @@ impl DiskSupervisors {
         };
         self.0.attempts.lock().insert(id, followed);
         let inner = self.0.clone();
-        tokio::spawn(async move {
+        concurrency::spawn(async move {
             let watched = match &supervision {
                 Supervision::By(supervisor) => Some(WatchedProgram::below_supervisor(supervisor.pid, id.0)),
                 _ => None,

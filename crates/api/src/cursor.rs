@@ -4,6 +4,7 @@
 //! list, tenant or filter is rejected instead of misread. This guards against mistakes, not forgery: a forged
 //! cursor can only name a position in a list that its holder may read anyway.
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_responses::List;
 use sha2::{Digest as _, Sha256};
 
@@ -99,7 +100,7 @@ impl Page {
     pub(crate) fn of<T>(&self, whole: Vec<T>, name: impl Fn(&T) -> String) -> List<T> {
         let mut named: Vec<(String, T)> = whole.into_iter().map(|item| (name(&item), item)).collect();
         named.retain(|(name, _)| self.after().is_none_or(|after| name.as_str() > after));
-        named.sort_by(|(left, _), (right, _)| left.cmp(right));
+        named.shared_sort_by(|(left, _), (right, _)| left.cmp(right));
         let more = named.len() > self.limit;
         named.truncate(self.limit);
         let next_cursor = named.last().filter(|_| more).map(|(name, _)| self.cursor(name));

@@ -164,7 +164,7 @@ impl Modify for Operations {
     fn modify(&self, document: &mut utoipa::openapi::OpenApi) {
         for entry in OPERATIONS {
             let Address::Operation(annotation) = entry.address else { continue };
-            let mut part = (annotation.document)();
+            let mut part = annotation.document();
             operations(&mut part.paths).for_each(|operation| permissions::describe(operation, entry.access));
             document.merge(part);
         }

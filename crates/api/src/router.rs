@@ -11,8 +11,9 @@ use actix_web::http::Method;
 use actix_web::{FromRequest, Handler, HttpMessage as _, HttpRequest, Responder};
 pub use dispatch::{HandlerService, configure};
 use futures::future::LocalBoxFuture;
-use utoipa::openapi::OpenApi;
+use utoipa::__dev::{SchemaReferences, Tags};
 use utoipa::openapi::path::{HttpMethod, Operation};
+use utoipa::openapi::{OpenApi, RefOr, Schema};
 
 use super::access::Access;
 
@@ -54,18 +55,35 @@ pub struct Annotation {
     path: fn() -> String,
     methods: fn() -> Vec<HttpMethod>,
     operation: fn() -> Operation,
-    /// An OpenAPI document with only this operation and its schemas.
-    pub(crate) document: fn() -> OpenApi,
+    tags: fn() -> Vec<&'static str>,
+    schemas: fn(&mut NamedSchemas),
 }
 
+type NamedSchemas = Vec<(String, RefOr<Schema>)>;
+
 impl Annotation {
-    pub(crate) const fn of<Path: utoipa::Path, Document: utoipa::OpenApi>() -> Self {
+    pub(crate) const fn of<Path: utoipa::Path + Tags<'static> + SchemaReferences>() -> Self {
         Self {
             path: Path::path,
             methods: Path::methods,
             operation: Path::operation,
-            document: Document::openapi,
+            tags: Path::tags,
+            schemas: Path::schemas,
         }
+    }
+
+    /// An OpenAPI document with only this operation and its schemas. `#[derive(OpenApi)]` would compile these steps
+    /// for each operation.
+    pub(crate) fn document(&self) -> OpenApi {
+        let mut operation = (self.operation)();
+        operation.tags.get_or_insert_default().extend((self.tags)().into_iter().map(str::to_owned));
+        let mut schemas = Vec::new();
+        (self.schemas)(&mut schemas);
+
+        let mut document = OpenApi::default();
+        document.paths.add_path_operation((self.path)(), (self.methods)(), operation);
+        document.components.get_or_insert_default().schemas.extend(schemas);
+        document
     }
 }
 

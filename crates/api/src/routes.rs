@@ -44,13 +44,8 @@ macro_rules! operation {
     };
     ($module:ident::$handler:ident, $access:expr, $body_bytes_max:expr) => {
         Entry {
-            address: Address::Operation(pastey::paste! {{
-                #[derive(utoipa::OpenApi)]
-                #[openapi(paths($module::$handler))]
-                struct Document;
-                // `#[utoipa::path]` puts this type beside the handler.
-                Annotation::of::<$module::[<__path_ $handler>], Document>()
-            }}),
+            // `#[utoipa::path]` puts this type beside the handler.
+            address: Address::Operation(pastey::paste! { Annotation::of::<$module::[<__path_ $handler>]>() }),
             access: $access,
             body_bytes_max: $body_bytes_max,
             is_streamed: false,

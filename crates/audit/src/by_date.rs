@@ -1,6 +1,7 @@
 //! The JSON of events about dates.
 
 use escapement_domain::by_date::{Answer, DateEvent};
+use escapement_domain::collecting::CollectTree as _;
 use serde_json::{Value, json};
 
 pub(crate) fn date_data(event: &DateEvent) -> Value {
@@ -31,7 +32,7 @@ pub(crate) fn date_data(event: &DateEvent) -> Value {
         DateEvent::Recalled(_, successes) => {
             let entries =
                 successes.iter().map(|(date, it)| (date.to_string(), it.execution.to_string().into()));
-            json!({ "successes": Value::Object(entries.collect()) })
+            json!({ "successes": Value::Object(entries.collect_tree()) })
         }
         DateEvent::Continued(_, date, at) | DateEvent::GivenUp(_, date, at, _) => {
             json!({ "business_date": date.to_string(), "scheduled_at": at.to_string() })

@@ -1,5 +1,6 @@
 //! The events of workflows, and the values that are bound to an execution, as readable JSON.
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::counting::RunKind;
 use escapement_domain::event::Event;
 use escapement_domain::extension::EventExtension;
@@ -69,7 +70,7 @@ fn kept_data(kept: &KeptStep, name: Option<&str>) -> Value {
         "status": kept.status.map(escapement_domain::execution::state::Status::name),
         "items": kept.items,
         "succeeded_items": kept.succeeded,
-        "results": results.collect::<Map<String, Value>>(),
+        "results": results.collect_tree::<Map<String, Value>>(),
     });
     if !kept.hosts.is_empty() {
         data["hosts"] = json!(kept.hosts);

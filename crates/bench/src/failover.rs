@@ -8,6 +8,7 @@ use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::{self, Stopwatch};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::timestamp::{Span, Timestamp};
 use serde_json::{Value, json};
 
@@ -52,7 +53,7 @@ pub(crate) async fn measure(
     let seconds = whole.elapsed().as_secs();
     await_fire(load, from_now(STABLE_PERIOD)).await?;
     let fires = load.fires(first, first.plus(Span(seconds * 1_000 - 1)), seconds * TASKS).await?;
-    let occurrences: BTreeSet<_> = fires.iter().map(|fire| (fire.task, fire.scheduled_at)).collect();
+    let occurrences: BTreeSet<_> = fires.iter().map(|fire| (fire.task, fire.scheduled_at)).collect_tree();
     report.tasks = Some(TASKS);
     report.seconds = whole.elapsed().as_secs_f64();
     (report.p50_ms, report.p99_ms) = gaps.p50_p99().unzip();

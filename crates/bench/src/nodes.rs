@@ -15,6 +15,7 @@ use escapement_client::connection::Connection;
 use escapement_client::contexts;
 use escapement_client::failure::Failure;
 use escapement_client::system::{self, Stopwatch};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_executor::procfs::{ProcessStat, memory_bytes};
 use escapement_security::{Keys, Role, random_secret, write_secret};
 use reqwest::Url;
@@ -355,7 +356,7 @@ fn cpu_seconds(process: u32) -> Option<f64> {
 }
 
 fn parents() -> BTreeMap<u32, u32> {
-    ProcessStat::all().unwrap_or_default().iter().map(|process| (process.pid, process.parent)).collect()
+    ProcessStat::all().unwrap_or_default().iter().map(|process| (process.pid, process.parent)).collect_tree()
 }
 
 fn descendants(of: &[u32], parents: &BTreeMap<u32, u32>) -> u64 {

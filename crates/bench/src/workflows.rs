@@ -6,6 +6,7 @@ use std::time::Duration;
 use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::system::{self, Stopwatch};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::limits::MATRIX_ITEMS_MAX;
 use escapement_domain::timestamp::Timestamp;
 use serde_json::{Map, Value, json};
@@ -35,7 +36,7 @@ pub(crate) async fn measure_matrix(load: &Load, items: u64, report: &mut Report)
     let rows: Vec<Value> = load.client().fetch_all(&request).await?;
     let succeeded = rows.iter().filter(|row| row["status"] == "succeeded");
     let numbers: Vec<u64> = succeeded.filter_map(|row| row["matrix"]["n"].as_u64()).collect();
-    let distinct = numbers.iter().collect::<BTreeSet<_>>().len() as u64;
+    let distinct = numbers.iter().collect_tree::<BTreeSet<_>>().len() as u64;
     report.tasks = Some(items);
     (report.lost, report.doubled) =
         (Some(items.saturating_sub(distinct)), Some(numbers.len() as u64 - distinct));
@@ -51,7 +52,7 @@ pub(crate) async fn measure_steps(load: &Load, seconds: u64, report: &mut Report
         (format!("s{number}"), json!({ "needs": needs, "action": nothing() }))
     };
     let task =
-        create(load, "bench steps", &Value::Object((0..STEPS).map(step).collect::<Map<_, _>>())).await?;
+        create(load, "bench steps", &Value::Object((0..STEPS).map(step).collect_tree::<Map<_, _>>())).await?;
     let mut per_step = Samples::default();
     let began = Stopwatch::start();
     while began.elapsed().as_secs() < seconds {

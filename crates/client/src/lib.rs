@@ -47,6 +47,8 @@ pub mod terminal;
 #[doc(hidden)]
 pub mod zone;
 
+use std::pin::Pin;
+
 use clap::ValueEnum;
 
 use self::client::Client;
@@ -59,7 +61,9 @@ pub fn with_node<T>(
     options: &ConnectionOptions,
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    runtime()?.block_on(async { work(Client::selected(options)?.with_status_checks().with_subcodes()).await })
+    let work = async { work(Client::selected(options)?.with_status_checks().with_subcodes()).await };
+    // Boxed, so that `block_on` is compiled once instead of for each command.
+    runtime()?.block_on(Box::pin(work) as Pin<Box<dyn Future<Output = Result<T, Failure>> + '_>>)
 }
 
 /// Like [`with_node`], but errors keep their released `code` and lose their subcode.

@@ -5,6 +5,7 @@
 
 use std::path::PathBuf;
 
+use escapement_domain::collecting::SharedSort as _;
 pub use escapement_responses::cluster::MEMBERS_HEADER;
 use escapement_security::write_secret;
 use reqwest::Url;
@@ -63,7 +64,7 @@ impl KnownMembers {
     pub fn all(&self) -> Vec<Url> {
         let mut all = self.configured.clone();
         all.extend(self.learned.iter().filter(|it| !self.configured.contains(it)).cloned());
-        all.sort_by_key(|it| !self.learned.contains(it));
+        all.shared_sort_by_key(|it| !self.learned.contains(it));
         all
     }
 

@@ -28,14 +28,11 @@ impl ApiResponse {
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         let mut deserializer = serde_json::Deserializer::from_str(&self.body);
         match serde_path_to_error::deserialize(&mut deserializer) {
-            Ok(value) => deserializer.end().map(|()| value).map_err(|error| self.not_json(&error)),
-            Err(error) if error.inner().is_data() => {
-                let message = format!("cannot read the response to {}: {error}", self.request);
-                Err(Failure::stopped(visible(&message)).advise(
-                    "check that --address points to an Escapement node, and use the CLI of its release",
-                ))
-            }
-            Err(error) => Err(self.not_json(error.inner())),
+            Ok(value) => match deserializer.end() {
+                Ok(()) => Ok(value),
+                Err(error) => Err(self.not_json(&error)),
+            },
+            Err(error) => Err(self.unreadable(&error)),
         }
     }
 
@@ -45,6 +42,14 @@ impl ApiResponse {
     /// [`Failure::Stopped`] if it is not JSON, which means that the server is not a node.
     pub fn json(&self) -> Result<Value, Failure> {
         self.parse()
+    }
+
+    fn unreadable(&self, error: &serde_path_to_error::Error<serde_json::Error>) -> Failure {
+        if !error.inner().is_data() {
+            return self.not_json(error.inner());
+        }
+        Failure::stopped(visible(&format!("cannot read the response to {}: {error}", self.request)))
+            .advise("check that --address points to an Escapement node, and use the CLI of its release")
     }
 
     fn not_json(&self, error: &serde_json::Error) -> Failure {

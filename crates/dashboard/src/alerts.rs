@@ -2,6 +2,7 @@
 
 use askama::Template;
 use escapement_domain::alert::AlertFinding;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::words::Words as _;
 use escapement_security::Permission;
@@ -71,7 +72,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         more_raised: 0,
     };
     let mut rules: Vec<RuleRow> = found.into_iter().map(rule_row).collect();
-    rules.sort_by_key(|rule| rule.raised.is_empty());
+    rules.shared_sort_by_key(|rule| rule.raised.is_empty());
     let raised = rules.iter().filter(|rule| !rule.raised.is_empty()).count();
     let headline = match (rules.len(), raised) {
         (0, _) => "No alert rules".into(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::NodeId;
 use escapement_service::ServiceError;
 use escapement_service::cluster::service::{ClusterStatus, NodeStatus};
@@ -90,7 +91,7 @@ async fn status_with_usage(
         .nodes
         .iter()
         .filter_map(|node| Some((node.id, node.disk?.used_bytes(extensions.get(&node.id)))));
-    let used = used.collect();
+    let used = used.collect_tree();
     Ok((status, used))
 }
 

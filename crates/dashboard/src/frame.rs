@@ -14,7 +14,7 @@ use actix_web::http::header::{
 use actix_web::web::Bytes;
 use actix_web::{FromRequest, HttpMessage as _, HttpRequest, HttpResponse, ResponseError};
 use askama::Template;
-use askama::filters::{Escaper as _, Html};
+use askama::filters::{Escaper as _, Html, HtmlSafe};
 use escapement_api::middleware::entry::Shared;
 use escapement_api::problem::Problem;
 use escapement_api::request::Call;
@@ -85,7 +85,33 @@ impl Frame {
             notice: Notice::of(visitor.call.request()),
         }
     }
+
+    pub(crate) fn header(&self) -> Header<'_> {
+        Header { frame: self }
+    }
+
+    pub(crate) fn footer(&self) -> Footer<'_> {
+        Footer { frame: self }
+    }
 }
+
+/// The layout above a page. As a part of `frame.html`, it would be compiled again for each page.
+#[derive(Template)]
+#[template(path = "frame_header.html")]
+pub(crate) struct Header<'a> {
+    frame: &'a Frame,
+}
+
+/// The layout below a page.
+#[derive(Template)]
+#[template(path = "frame_footer.html")]
+pub(crate) struct Footer<'a> {
+    frame: &'a Frame,
+}
+
+// Their own templates escape them.
+impl HtmlSafe for Header<'_> {}
+impl HtmlSafe for Footer<'_> {}
 
 /// A signed-in user.
 pub(crate) struct Visitor {
@@ -238,7 +264,11 @@ pub(crate) struct Rendered;
 
 /// Renders a page, which may probe the other nodes.
 fn render_with_status(status: StatusCode, others: &str, page: &impl Template) -> HttpResponse {
-    let Ok(text) = page.render() else {
+    respond_with(status, others, page.render())
+}
+
+fn respond_with(status: StatusCode, others: &str, page: askama::Result<String>) -> HttpResponse {
+    let Ok(text) = page else {
         return HttpResponse::InternalServerError().finish();
     };
     let mut response = HttpResponse::build(status)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use escapement_domain::agent::{Labels, is_node_host};
+use escapement_domain::collecting::SharedSort as _;
 use escapement_security::Permission;
 use escapement_service::agents::{AgentAttemptView, AgentProblem, AgentView};
 
@@ -192,7 +193,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     }
     let mut listed: Vec<_> =
         found.into_iter().filter(|view| only.is_none_or(|only| only == condition(view))).collect();
-    listed.sort_by_key(|view| condition(view) != "offline");
+    listed.shared_sort_by_key(|view| condition(view) != "offline");
     let resources = resources(&visitor).await;
     let page = fitted(|limit| HostsPage {
         frame: Frame::new("Hosts", "Hosts", &visitor),

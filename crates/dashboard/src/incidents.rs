@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use actix_web::web::Form;
 use askama::Template;
 use escapement_domain::agent::is_node_host;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::extension::KindExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::Kind;
@@ -102,7 +103,7 @@ fn by_problem(notifications: &[NotificationView]) -> Vec<ProblemIncidents<'_>> {
     let urgency = |(_, it): &(&str, &IncidentView)| {
         (it.acknowledged.is_some(), Reverse((it.escalated, it.reported_at.is_some())))
     };
-    problems.values_mut().for_each(|incidents| incidents.sort_by_key(urgency));
+    problems.values_mut().for_each(|incidents| incidents.shared_sort_by_key(urgency));
     problems.into_values().collect()
 }
 
@@ -168,7 +169,8 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
     let total = incidents.len();
     let waiting = incidents.iter().filter(|problem| problem[0].1.acknowledged.is_none()).count();
     incidents.retain(|problem| only.is_none_or(|only| only == problem[0].1.acknowledged.is_some()));
-    incidents.sort_by_key(|problem| (problem[0].1.acknowledged.is_some(), Reverse(problem[0].1.since)));
+    incidents
+        .shared_sort_by_key(|problem| (problem[0].1.acknowledged.is_some(), Reverse(problem[0].1.since)));
     let mut rows = Vec::new();
     for problem in incidents.iter().skip(start).take(ROWS_MAX) {
         rows.push(IncidentLine::of(&visitor, problem).await);

@@ -9,6 +9,7 @@ use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_api::request::Parameters;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::ledger::{Counts, Day, Entry, TaskDays, Verdict};
 use escapement_domain::task::trigger::Trigger;
@@ -130,7 +131,7 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
 
     let totals = view.totals();
     // On a page that cannot show every task, those with problems must not be the ones left out.
-    view.tasks.sort_by_cached_key(|task| task.totals().problems() == 0);
+    view.tasks.shared_sort_by_cached_key(|task| task.totals().problems() == 0);
     let rows = grid_rows(&visitor, &query, view.tasks.get(start..).unwrap_or_default()).await?;
     let mut lists = Vec::new();
     for (list, start) in LISTS.into_iter().zip(starts) {
@@ -239,7 +240,7 @@ impl OccurrenceList {
         let mut found: Vec<_> = all
             .filter(|(task, entry)| verdicts.contains(&entry.verdict()) && is_listed(task, entry))
             .collect();
-        found.sort_by_key(|(_, entry)| Reverse(entry.at));
+        found.shared_sort_by_key(|(_, entry)| Reverse(entry.at));
 
         let mut rows = Vec::new();
         for (task, entry) in found.iter().skip(start).take(ROWS_MAX) {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::replica::placement::{BreakerState, ConcurrencyLimit};
 use escapement_security::Permission;
@@ -128,9 +129,9 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         blockers.insert(0, "Work is stuck without a worker".into());
     }
     // The rows that the headline counts belong on the first page.
-    breakers.sort_by_key(|breaker| !breaker.is_open);
-    queues.sort_by_key(|queue| (!queue.paused, queue.running > 0));
-    gates.sort_by_key(|gate| !gate.is_full || gate.waiting == 0);
+    breakers.shared_sort_by_key(|breaker| !breaker.is_open);
+    queues.shared_sort_by_key(|queue| (!queue.paused, queue.running > 0));
+    gates.shared_sort_by_key(|gate| !gate.is_full || gate.waiting == 0);
     let page = LimitsPage {
         frame: Frame::new("Limits", "Limits", &visitor),
         headline: if blockers.is_empty() { "Nothing is blocking work".into() } else { blockers.join(", ") },

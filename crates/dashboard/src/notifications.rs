@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use askama::Template;
 use escapement_api::problem::Problem;
+use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::Kind;
 use escapement_domain::notification::Delivery;
@@ -256,7 +257,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
 async fn page(visitor: &Visitor) -> Result<NotificationsPage, PageError> {
     let service = &visitor.call.service;
     let mut found = service.notification_service().notifications(&visitor.caller).await?;
-    found.sort_by_key(|view| !is_failing(view));
+    found.shared_sort_by_key(|view| !is_failing(view));
     let failing = found.iter().filter(|view| is_failing(view)).count();
     let open: usize = found.iter().map(open_incidents).sum();
     let headline = match (found.len(), failing, open) {
@@ -311,7 +312,7 @@ async fn operable(visitor: &Visitor, caller: &Caller, found: &[NotificationView]
         .iter()
         .flat_map(|view| view.incidents.iter().take(INCIDENT_ROWS_MAX))
         .filter_map(|incident| incident.task);
-    let tasks: BTreeSet<TaskId> = failing.chain(others).collect();
+    let tasks: BTreeSet<TaskId> = failing.chain(others).collect_tree();
     let mut operable = BTreeSet::new();
     for id in tasks {
         let task = visitor.call.service.task_service().task(caller, id).await;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use askama::Template;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::Entry;
@@ -194,7 +195,7 @@ async fn next_fires(
 /// Lists the latest occurrences first.
 fn recent_section(visitor: &Visitor, title: &'static str, entries: &[(TaskId, Entry)]) -> RecentSection {
     let mut latest = Vec::from_iter(entries);
-    latest.sort_by_key(|(_, entry)| Reverse(entry.at));
+    latest.shared_sort_by_key(|(_, entry)| Reverse(entry.at));
     let row = |(id, entry): &(TaskId, Entry)| RecentTask {
         id: *id,
         name: task_name(visitor, *id),

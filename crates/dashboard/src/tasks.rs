@@ -16,6 +16,7 @@ use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_audit::definition_json;
 use escapement_documents::tasks::{defaults, lift_finally, minimal_fields, minimal_steps};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::deadline::{Deadline, DeadlineRule};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -402,7 +403,7 @@ async fn late_runs(visitor: &Visitor, rows: &[std::sync::Arc<ExecutionRow>]) -> 
         found => found?,
     };
     let late = found.iter().flat_map(|found| &found.entries).filter(|it| it.verdict() == Verdict::Late);
-    Ok(late.filter_map(|entry| Some((entry.execution(task)?, reason(visitor, entry)))).collect())
+    Ok(late.filter_map(|entry| Some((entry.execution(task)?, reason(visitor, entry)))).collect_tree())
 }
 
 fn problem(visitor: &Visitor, task: TaskId) -> String {

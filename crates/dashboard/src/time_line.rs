@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use askama::Template;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::TaskId;
@@ -304,7 +305,7 @@ fn by_worker<'r>(
         }
     }
     let lane = |(worker, mut bars): (String, Vec<Bar<'r>>)| {
-        bars.sort_by_key(|bar| bar.begin);
+        bars.shared_sort_by_key(|bar| bar.begin);
         (Lane::of(String::new(), worker, counted(bars.len(), "attempt", "attempts")), bars)
     };
     workers.into_iter().map(lane).collect()
@@ -325,7 +326,7 @@ fn ended(outcome: Outcome) -> Status {
 fn lanes(mut found: Vec<(Lane, Vec<Bar<'_>>)>, time: TimeRange) -> (Vec<Lane>, usize) {
     let all = found.len();
     let failures = |bars: &[Bar<'_>]| bars.iter().filter(|bar| bar.status.is_failure()).count();
-    found.sort_by_key(|(_, bars)| std::cmp::Reverse((failures(bars), bars.len())));
+    found.shared_sort_by_key(|(_, bars)| std::cmp::Reverse((failures(bars), bars.len())));
     let apart = MARK_DISTANCE_MIN.max(100.0 * found.len().min(LANES) as f64 / MARKS_MAX);
     let drawn =
         found.into_iter().take(LANES).map(|(lane, bars)| Lane { marks: marks(&bars, time, apart), ..lane });

@@ -6,6 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use escapement_actors::concurrency;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::dispatcher::{Dispatcher, DispatcherDependencies};
 use escapement_actors::machine::Machine;
@@ -161,6 +162,7 @@ impl LogSpawner {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
+        let task = futures::FutureExt::boxed(task);
         match &self.0 {
             Some(runtime) => runtime.spawn(task),
             None => tokio::task::spawn_local(task),
@@ -427,7 +429,7 @@ impl Core {
         self.serve_agents(&service, &environment, &peers);
         let timekeeper = self.timekeeper(&environment);
         let formats = self.formats(environment.newest_format);
-        tokio::task::spawn_local(formats.clone().run());
+        concurrency::spawn_local(formats.clone().run());
         let Self {
             node: id,
             machine,
@@ -478,15 +480,15 @@ impl Core {
             renew_every: LEASE / 3,
             margin: LEASE_MARGIN,
         });
-        tokio::task::spawn_local(handover.run());
-        tokio::task::spawn_local(step_down_with_a_bad_clock(group.clone(), clocks.clone()));
-        tokio::task::spawn_local(timekeeper.run());
-        tokio::task::spawn_local(TestResultService::record_history(service.clone()));
-        tokio::task::spawn_local(escapement_service::dates::recall_while_leading(service.clone()));
-        tokio::task::spawn_local(escapement_service::dates::pass_waits_while_leading(service.clone()));
+        concurrency::spawn_local(handover.run());
+        concurrency::spawn_local(step_down_with_a_bad_clock(group.clone(), clocks.clone()));
+        concurrency::spawn_local(timekeeper.run());
+        concurrency::spawn_local(TestResultService::record_history(service.clone()));
+        concurrency::spawn_local(escapement_service::dates::recall_while_leading(service.clone()));
+        concurrency::spawn_local(escapement_service::dates::pass_waits_while_leading(service.clone()));
         Notifier::start(service.clone(), leadership.clone());
-        tokio::task::spawn_local(evaluate_alerts_periodically(service.clone(), leadership.clone()));
-        tokio::task::spawn_local(advance_while_leading(service.clone(), leadership.clone()));
+        concurrency::spawn_local(evaluate_alerts_periodically(service.clone(), leadership.clone()));
+        concurrency::spawn_local(advance_while_leading(service.clone(), leadership.clone()));
         Ok(Node {
             id,
             machine,
@@ -514,7 +516,7 @@ impl Core {
             reservations: peers.outputs.clone(),
         });
         let (group, leadership) = (self.group.clone(), self.leadership.clone());
-        tokio::task::spawn_local(remove_hosts_of_former_members(service.clone(), group, leadership));
+        concurrency::spawn_local(remove_hosts_of_former_members(service.clone(), group, leadership));
     }
 
     fn timekeeper(&self, environment: &NodeEnvironment) -> Timekeeper {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use escapement_actors::concurrency::join_few;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::Leadership;
 use escapement_actors::worker::clocks::ClockWatch;
@@ -16,7 +17,6 @@ use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::identifier::NodeId;
 use escapement_domain::replica::Replica;
 use escapement_raft::{Group, Transport};
-use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -97,7 +97,7 @@ impl FormatNegotiator {
         let queries = others
             .map(|member| PeerRequest::Format { since: Since }.send(&*self.transport, member, QUERY_TIMEOUT));
         let mut common = self.newest;
-        for reply in join_all(queries).await {
+        for reply in join_few(queries).await {
             match reply {
                 Some(Reply::Format { newest, .. }) => common = common.min(newest),
                 // An older release does not understand the request.

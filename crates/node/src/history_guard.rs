@@ -8,13 +8,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency::join_few;
 use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock;
 use escapement_actors::projection::Projections;
 use escapement_domain::identifier::NodeId;
 use escapement_raft::Transport;
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -149,7 +150,7 @@ impl HistoryGuard {
         for node in nodes {
             query.push(self.held(NodeId(*node), now, QUERY_TIMEOUT));
         }
-        join_all(query).await
+        join_few(query).await
     }
 
     /// Repeats a check until it passes or the timeout expires.

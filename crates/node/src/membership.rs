@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency::join_few;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::host_samples::{AgedSamples, HostSample, HostSamples, SampleQuery};
 use escapement_actors::ports::{Clock, DiskUseExtension};
 use escapement_domain::agent::{AgentId, node_host};
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_raft::{Formation, Group, Transport};
@@ -20,7 +22,7 @@ use escapement_security::Vault;
 use escapement_service::cluster::service::{ClusterError, ClusterStatus, DiskStatus, NodeStatus};
 use escapement_service::secrets::master_keys::MemberKeys;
 use escapement_service::{Cluster, Configuration};
-use futures::future::{BoxFuture, join, join_all, join4};
+use futures::future::{BoxFuture, join, join4};
 use serde::{Deserialize, Serialize};
 
 use super::peer::{PeerRequest, Reply};
@@ -140,7 +142,7 @@ async fn without_this_node(
             _ => None,
         }
     });
-    let latest = join_all(query).await.into_iter().flatten().max_by_key(|reported| reported.term)?;
+    let latest = join_few(query).await.into_iter().flatten().max_by_key(|reported| reported.term)?;
     latest.nodes.iter().all(|member| member.id != node).then(|| latest.into())
 }
 
@@ -197,7 +199,7 @@ async fn versions(
             _ => None,
         }
     });
-    join_all(requests).await.into_iter().flatten().collect()
+    join_few(requests).await.into_iter().flatten().collect_tree()
 }
 
 /// How far a node's wall clock is ahead of this one's in ms, or `None` if it does not respond in time.
@@ -314,7 +316,7 @@ impl Cluster for NodeCluster {
                 join4(zone_data, ahead, history_guard.held(other.id, wanted, DETAIL_TIMEOUT), disk)
             });
             let (reported, versions) =
-                join(join_all(query), versions(&**transport, node, &status.nodes)).await;
+                join(join_few(query), versions(&**transport, node, &status.nodes)).await;
             status.versions = versions;
             let middle = median(reported.iter().filter_map(|(_, ahead, ..)| *ahead));
             let histories =
@@ -338,7 +340,7 @@ impl Cluster for NodeCluster {
                 let reply = PeerRequest::Clock.send(&**transport, other.id, STATUS_TIMEOUT).await;
                 reply.is_none().then_some(other.id)
             });
-            status.silent = join_all(silent).await.into_iter().flatten().collect();
+            status.silent = join_few(silent).await.into_iter().flatten().collect();
             status.leader = status.leader.filter(|leader| !status.silent.contains(leader));
             // An unresponsive leader may have lost its leadership.
             let silent = &status.silent;
@@ -373,7 +375,7 @@ impl Cluster for NodeCluster {
         let here = self.history_guard.node;
         let own = self.vault.key_ids();
         let others = self.group.status().members.into_keys().map(NodeId).filter(|member| *member != here);
-        let query = join_all(others.map(|member| {
+        let query = join_few(others.map(|member| {
             let transport = self.history_guard.transport.clone();
             async move {
                 match (PeerRequest::MasterKeys { since: Since }).send(&*transport, member, timeout).await {
@@ -382,14 +384,14 @@ impl Cluster for NodeCluster {
                 }
             }
         }));
-        Box::pin(async move { query.await.into_iter().chain([(here, Some(own))]).collect() })
+        Box::pin(async move { query.await.into_iter().chain([(here, Some(own))]).collect_tree() })
     }
 
     fn disk_extensions(&self) -> BoxFuture<'static, BTreeMap<NodeId, DiskUseExtension>> {
         let here = self.history_guard.node;
         let own = self.disk_space.disk().used_besides();
         let others = self.group.status().members.into_keys().map(NodeId).filter(|member| *member != here);
-        let query = join_all(others.map(|member| {
+        let query = join_few(others.map(|member| {
             let transport = self.history_guard.transport.clone();
             async move {
                 match (PeerRequest::DiskExtension { since: Since })
@@ -401,7 +403,7 @@ impl Cluster for NodeCluster {
                 }
             }
         }));
-        Box::pin(async move { query.await.into_iter().flatten().chain([(here, own)]).collect() })
+        Box::pin(async move { query.await.into_iter().flatten().chain([(here, own)]).collect_tree() })
     }
 
     fn record_sample(&self, host: AgentId, sample: HostSample) -> Duration {
@@ -422,7 +424,7 @@ impl Cluster for NodeCluster {
         Box::pin(async move {
             let request = PeerRequest::Samples { query, since: Since };
             for reply in
-                join_all(others.iter().map(|it| request.send(&*transport, *it, STATUS_TIMEOUT))).await
+                join_few(others.iter().map(|it| request.send(&*transport, *it, STATUS_TIMEOUT))).await
             {
                 let Some(Reply::Samples { samples, .. }) = reply else { continue };
                 for (host, (age, sample)) in samples {

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency;
 use escapement_actors::ports::Leadership;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_service::Service;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -30,7 +32,7 @@ pub(crate) struct Notifier {
 impl Notifier {
     /// Starts the notifier in the caller's `LocalSet`.
     pub(crate) fn start(service: Service, leadership: watch::Receiver<Leadership>) {
-        tokio::task::spawn_local(Self { service, leadership }.run());
+        concurrency::spawn_local(Self { service, leadership }.run());
     }
 
     /// Runs one task per notification whenever this node is the leader.
@@ -39,12 +41,13 @@ impl Notifier {
             let mut running: BTreeMap<NotificationKey, AbortOnDropHandle<()>> = BTreeMap::new();
             while self.leadership.borrow().leading {
                 let all = self.service.notification_service().all_notifications();
-                let present = BTreeSet::from_iter(all.into_iter().map(|(tenant, name, _)| (tenant, name)));
+                let present: BTreeSet<_> =
+                    all.into_iter().map(|(tenant, name, _)| (tenant, name)).collect_tree();
                 running.retain(|notification, _| present.contains(notification));
                 for notification in present {
                     running.entry(notification).or_insert_with_key(|(tenant, name)| {
                         let following = follow(self.service.clone(), tenant.clone(), name.clone());
-                        AbortOnDropHandle::new(tokio::task::spawn_local(following))
+                        AbortOnDropHandle::new(concurrency::spawn_local(following))
                     });
                 }
                 if matches!(tokio::time::timeout(POLL_INTERVAL, self.leadership.changed()).await, Ok(Err(_)))

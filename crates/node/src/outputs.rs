@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use escapement_actors::concurrency::join_few;
 use escapement_actors::output::OutputPage;
 use escapement_actors::output::{OUTPUT_BYTES, OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError, ArtifactStore};
@@ -17,7 +18,7 @@ use escapement_service::limits::reservations::{ClusterReservations, LocalReserva
 use escapement_service::read_models::{HistoryError, OutputQuery};
 use escapement_service::shards::{FileCopy, StoredFile};
 use futures::StreamExt as _;
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
 
@@ -78,7 +79,7 @@ impl ClusterReservations for NodeOutputs {
                 _ => Vec::new(),
             }
         };
-        let replies = join_all(self.nodes().into_iter().filter(|node| *node != self.node).map(ask));
+        let replies = join_few(self.nodes().into_iter().filter(|node| *node != self.node).map(ask));
         Box::pin(async move { replies.await.concat() })
     }
 }

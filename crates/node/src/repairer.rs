@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency::join_few;
 use escapement_actors::machine::Machine;
 use escapement_actors::persistence::{DamagedFile, DamagedPart};
 use escapement_actors::ports::{History, Log as _};
@@ -20,7 +21,6 @@ use escapement_domain::identifier::NodeId;
 use escapement_raft::{Group, Transport};
 use escapement_service::Service;
 use escapement_telemetry::Metrics;
-use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::assembly::{AssemblyError, Node};
@@ -98,7 +98,7 @@ pub(crate) async fn damage_warnings(
         };
         warnings.into_iter().map(move |warning| format!("node {node}: {warning}"))
     });
-    join_all(queries).await.into_iter().flatten().collect()
+    join_few(queries).await.into_iter().flatten().collect()
 }
 
 /// Repairs the damage that readers and the scrub report.
@@ -217,7 +217,7 @@ impl Repairer {
             (peer, PeerRequest::Clock.send(&*self.transport, NodeId(peer), PEER_TIMEOUT).await.is_some())
         });
         let mut peers = Peers::default();
-        for (peer, is_up) in join_all(queries).await {
+        for (peer, is_up) in join_few(queries).await {
             if is_up { &mut peers.up } else { &mut peers.down }.push(peer);
         }
         peers

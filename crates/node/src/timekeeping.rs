@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency::join_few;
 use escapement_actors::ports::{Clock, Leadership};
 use escapement_actors::worker::clocks::ClockWatch;
 use escapement_domain::identifier::NodeId;
@@ -65,7 +66,7 @@ impl Timekeeper {
             members.iter().filter(|(_, member)| member.voter).map(|(id, _)| NodeId(*id)).collect();
         let others = voters.iter().copied().filter(|voter| *voter != self.node).collect::<Vec<_>>();
         self.clocks.count(voters);
-        futures::future::join_all(others.into_iter().map(|voter| self.sample_clock(voter))).await;
+        join_few(others.into_iter().map(|voter| self.sample_clock(voter))).await;
     }
 
     /// Warns about nodes whose zone data would give other occurrence times if they were the leader.
@@ -73,7 +74,7 @@ impl Timekeeper {
         let others = self.group.status().members.into_keys().map(NodeId).filter(|node| *node != self.node);
         let requests =
             others.map(|node| async move { (node, zone_data(&*self.transport, self.node, node).await) });
-        for (node, version) in futures::future::join_all(requests).await {
+        for (node, version) in join_few(requests).await {
             if let Some(version) = version.filter(|version| version != zone_data_version()) {
                 tracing::warn!(
                     %node,

@@ -1,5 +1,6 @@
 //! Changes of tasks and settings, and the result of undoing one.
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_service::Caller;
 use escapement_service::changes::{self, ChangeService};
 use serde::{Deserialize, Serialize};
@@ -104,7 +105,7 @@ impl RecordedChange {
     pub fn of(service: ChangeService<'_>, caller: &Caller, change: &changes::Change, is_whole: bool) -> Self {
         let mut parts: Vec<_> = change.parts.iter().collect();
         // An outline must not hide the tasks behind the settings.
-        parts.sort_by_key(|part| !is_whole && part.subject.kind() != "task");
+        parts.shared_sort_by_key(|part| !is_whole && part.subject.kind() != "task");
         let parts = parts.into_iter().take(if is_whole { usize::MAX } else { 10 }).map(|part| {
             ChangePart::of(
                 service,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::sparse_box::Sparse as _;
 use escapement_service::read_models::ExecutionRow;
@@ -108,7 +109,8 @@ impl Execution {
             ..ExecutionExtension::default()
         };
         let members = options.members.iter().flat_map(|members| members.iter());
-        extension.members = members.map(|(pool, member)| (pool.to_string(), member.to_string())).collect();
+        extension.members =
+            members.map(|(pool, member)| (pool.to_string(), member.to_string())).collect_tree();
         if let Some(hosts) = options.hosts.as_ref().filter(|_| !row.id.is_step()) {
             extension.narrowed_to = hosts.iter().map(ToString::to_string).collect();
         }

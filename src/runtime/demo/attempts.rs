@@ -13,6 +13,7 @@ use escapement_actors::ports::{
     ArtifactKey, ArtifactStore, ArtifactWriter, AttemptOrder, Entropy as _, Executor as _, Finished,
     OutputChunk, OutputSink, OutputStore, OutputStream,
 };
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::command::AttemptResult;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::task::action::Action;
@@ -106,7 +107,7 @@ impl Scripts {
         let finished = self.executor.run(order, captured.clone(), CancellationToken::new()).await;
         let mut chunks = std::mem::take(&mut *captured.0.lock());
         // Without the sleeps, the streams overtake each other. The scripts print their errors last.
-        chunks.sort_by_key(|chunk| chunk.stream as u8);
+        chunks.shared_sort_by_key(|chunk| chunk.stream as u8);
         let (mut lines, mut duration) = (Vec::new(), DURATION_MIN);
         for chunk in &chunks {
             for line in chunk.text.lines() {

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
+use escapement_actors::concurrency;
 use escapement_actors::ports::ArtifactStore;
 use escapement_cli::tasks::demo::{UNSTARTED_FILE, fill};
 use escapement_domain::codec;
@@ -62,6 +63,6 @@ impl Demo {
         let start_host = move |name: &str, token: Option<String>| {
             escapement_agent::run_on_thread(address, name, hosts.join(name), token);
         };
-        actix_web::rt::spawn(fill(address, data.to_owned(), Box::new(start_host)));
+        concurrency::spawn_local(fill(address, data.to_owned(), Box::new(start_host)));
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::record::Hash;
 
 use crate::config::Config;
@@ -82,7 +83,7 @@ impl Loaded {
         let files =
             files.into_iter().filter_map(|(key, path)| Some((key, Hash::of(&std::fs::read(path?).ok()?))));
         let urls = urls.into_iter().filter_map(|(key, url)| Some((key, Hash::of(url?.as_bytes()))));
-        let hidden = files.chain(urls).collect();
+        let hidden = files.chain(urls).collect_tree();
         Self { config, hidden }
     }
 

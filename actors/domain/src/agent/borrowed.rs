@@ -14,6 +14,7 @@ use super::instance::LentStarts;
 use super::loan::{CLOCK_ERROR_MAX, LentDecision, LentOccurrence, LentOutcome};
 use super::protocol::{AttemptId, EncodedOrder, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX, Order};
 use crate::codec::{self, Since};
+use crate::collecting::CollectTree as _;
 use crate::execution::state::Occurrence;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::run_values::RunValues;
@@ -150,7 +151,7 @@ impl Borrowed {
 
     fn change_loan(&mut self, loan: u64) {
         let attempts = std::mem::take(&mut self.attempts);
-        let early = self.early.keys().map(|at| (*at, (LentDecision::Unknown, 0))).collect();
+        let early = self.early.keys().map(|at| (*at, (LentDecision::Unknown, 0))).collect_tree();
         *self = Self { loan, attempts, early, ..Self::empty(self.task, self.handled) };
     }
 

@@ -220,7 +220,11 @@ impl<'de> SeqAccess<'de> for Items<'_, '_> {
             return Ok(None);
         }
         self.left -= 1;
-        Ok(Some(seed.deserialize(&mut *self.decoder)?))
+        // `?` and `map` would each compile more functions for every one of a thousand types.
+        match seed.deserialize(&mut *self.decoder) {
+            Ok(value) => Ok(Some(value)),
+            Err(error) => Err(error),
+        }
     }
 
     fn size_hint(&self) -> Option<usize> {

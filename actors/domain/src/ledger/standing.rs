@@ -7,6 +7,7 @@ use super::entry::{Day, Entry, Outcome, Verdict};
 use super::task::{RECENT, TaskRow};
 use super::view::Reader;
 use super::{PROBLEM_LISTED_FOR, RARE_PER_DAY_MAX};
+use crate::collecting::SharedSort as _;
 use crate::identifier::TaskId;
 use crate::planted::Defect;
 use crate::task::state::LastExecution;
@@ -84,7 +85,7 @@ impl Reader<'_> {
             let missing = Vec::from_iter(unsettled.filter(|it| it.is_problem() && is_unlisted(it)));
             latest = missing.iter().filter(|it| it.at > after).max_by_key(|it| it.at).cloned().or(latest);
             week.extend(missing);
-            week.sort_by_key(|entry| entry.at);
+            week.shared_sort_by_key(|entry| entry.at);
         }
         week.retain(|entry| entry.at >= from);
 

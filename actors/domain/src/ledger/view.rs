@@ -12,6 +12,7 @@ use super::entry::{Counts, Day, Entry};
 use super::gaps::Stretch;
 use super::rows::{Rows, Source};
 use super::task::TaskRow;
+use crate::collecting::CollectTree as _;
 use crate::identifier::TaskId;
 use crate::timestamp::Timestamp;
 
@@ -142,7 +143,7 @@ impl Reader<'_> {
         // A moved occurrence keeps its date, however far it has moved.
         let origins = self.ancestors(task).into_iter().chain([task]).filter_map(|id| self.row(id));
         let moved = origins.flat_map(|origin| Vec::from_iter(origin.moved.values().flatten().copied()));
-        let beyond = BTreeSet::from_iter(moved.filter(|to| !range.contains(to)));
+        let beyond: BTreeSet<_> = moved.filter(|to| !range.contains(to)).collect_tree();
         let ranges = beyond.into_iter().map(|to| to..=to).chain([range]);
 
         let listed = found.entries.len();

@@ -17,6 +17,7 @@ use super::budget::{JSON_BYTE_COST, VISIT_COST, Work};
 use super::evolve::not_handled;
 use crate::capability::Capability;
 use crate::codec::Since;
+use crate::collecting::SharedSort as _;
 use crate::event::{Distribution, Event};
 use crate::execution::state::Occurrence;
 use crate::footprint::{Counted, Tally, account, footprint};
@@ -195,7 +196,7 @@ impl Publications {
     /// Copies events, in their order and before any that this cluster will publish.
     pub(super) fn transfer(&mut self, source: &Self, transfer: Transfer) {
         let mut own: Vec<_> = source.kept.iter().filter(|(_, event)| event.tenant == transfer.from).collect();
-        own.sort_by_key(|(_, event)| event.place);
+        own.shared_sort_by_key(|(_, event)| event.place);
         for ((id, event), position) in own.into_iter().zip(0..) {
             self.keep(*id, Publication { tenant: transfer.to, place: (0, position), ..(**event).clone() });
         }

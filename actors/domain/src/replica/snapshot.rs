@@ -51,6 +51,7 @@ use super::window::Window;
 use super::{Deletion, Replica, Tenant};
 use crate::capability::Capability;
 use crate::codec::{self, CodecError, Since};
+use crate::collecting::CollectTree as _;
 use crate::configuration::Settings;
 use crate::execution::binding::Binding;
 use crate::execution::state::Execution;
@@ -296,7 +297,7 @@ impl Replica {
         queue.adopt_format(header.format);
         Ok(Self {
             logged: header.logged,
-            tenant_numbers: numbered.collect(),
+            tenant_numbers: numbered.collect_tree(),
             name_index: NameIndex::of(&tasks),
             tenants,
             calendars: Calendars::restore(calendars, tasks.iter()),

@@ -16,6 +16,7 @@ use super::parameters::title_of;
 use super::run_references::fill_defaults;
 use crate::braces;
 use crate::capability::Capability;
+use crate::collecting::CollectTree as _;
 use crate::event::Event;
 use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Occurrence};
@@ -130,7 +131,7 @@ impl Replica {
             && run.is_some_and(|run| !run.can_read_results(&run.plan().read_by_next_run()));
         if is_too_long {
             let pointers = definition.parameters.values().filter_map(Parameter::previous_pointer);
-            let missing = pointers.map(|pointer| (pointer.to_owned(), Json::null())).collect();
+            let missing = pointers.map(|pointer| (pointer.to_owned(), Json::null())).collect_tree();
             return self.set_watermarks(ended.slot, parameters::sealed(missing));
         }
         let result = match run {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::plan::Timetable;
+use crate::collecting::CollectTree as _;
 use crate::counting::RunDates;
 use crate::day::Day;
 use crate::limits::BACKFILL_INSTANTS_MAX;
@@ -93,7 +94,7 @@ impl Timetable {
         let on_later_date = |at: &Timestamp| self.next_after(from(self.date_of(*at).0 + 1).max(*at));
         let instants = std::iter::successors(self.next_after(from(today - COMPARED_DAYS)), on_later_date);
         let near = instants.take_while(|at| clock.date(*at).0 <= today + COMPARED_DAYS);
-        near.map(|at| (self.dates_of(at).unmoved, at)).collect()
+        near.map(|at| (self.dates_of(at).unmoved, at)).collect_tree()
     }
 
     /// The time to which `new` moves an occurrence, unless the task is due then anyway.

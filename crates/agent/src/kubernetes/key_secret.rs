@@ -5,6 +5,7 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use escapement_client::failure::Failure;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_security::write_secret;
 use reqwest::Method;
 use serde_json::{Map, Value, json};
@@ -56,7 +57,7 @@ impl<'a> KeySecret<'a> {
     pub(crate) async fn store(&self, data: &Path) -> Result<(), Failure> {
         let content = |file: &str| std::fs::read(data.join(file)).ok().map(|key| BASE64_STANDARD.encode(key));
         let files: Map<String, Value> =
-            FILES.into_iter().map(|file| (file.to_owned(), content(file).into())).collect();
+            FILES.into_iter().map(|file| (file.to_owned(), content(file).into())).collect_tree();
         self.request(Method::PATCH, Some(&json!({ "data": files }))).await.map(drop)
     }
 }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use escapement_actors::agent::{LocalAttempt, Supervisors};
+use escapement_actors::concurrency;
 use escapement_actors::ports::{Clock as _, OutputChunk, OutputSink};
 use escapement_client::failure::Failure;
 use escapement_domain::agent::AgentEnd;
@@ -132,10 +133,10 @@ impl JobSupervisors {
             changed,
         });
         for (namespace, reader) in inner.api.settings.namespaces.iter().zip(&inner.pod_readers) {
-            tokio::spawn(reader.clone().serve(inner.api.clone(), namespace.clone()).boxed());
+            concurrency::spawn(reader.clone().serve(inner.api.clone(), namespace.clone()));
             for kind in [Kind::Job, Kind::Pod, Kind::Warning] {
                 let (listed, mut lists) = unbounded_channel();
-                tokio::spawn(inner.clone().watch(namespace.clone(), kind, listed));
+                concurrency::spawn(inner.clone().watch(namespace.clone(), kind, listed));
                 if let Some(Err(refusal)) = lists.recv().await {
                     let failure =
                         Failure::stopped(format!("cannot use the namespace `{namespace}`: {refusal}"));
@@ -305,7 +306,7 @@ impl Inner {
         let (inner, own, spool) = (self.clone(), attempt.clone(), entry.spool.clone());
         entry.attempt = Some(attempt.clone());
         self.attempts.lock().insert(id, entry);
-        tokio::spawn(async move {
+        concurrency::spawn(async move {
             let end = own.run(new, spool).await;
             tracing::info!(execution = %id.0, token = id.1, is_lost = end == AgentEnd::Lost, "attempt ended");
             inner.update(id, |entry| entry.end = Some(end));

@@ -13,6 +13,7 @@ use actix_web::{HttpMessage as _, HttpRequest, HttpResponse};
 use escapement_domain::agent::AgentRejection;
 use escapement_domain::agent::protocol::{HostRequest, MESSAGE_BYTES_MAX};
 use escapement_domain::codec::{self, CodecError};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::response::Rejection;
 use escapement_executor::InputArtifact;
 use escapement_formats::json::ValidationError;
@@ -212,7 +213,8 @@ pub(crate) async fn list_inputs(report: Report, request: HttpRequest) -> Handler
         optional: input.is_optional,
     };
     let inputs = inputs_of(&report, &request).await?;
-    let links = inputs.iter().filter_map(|input| Some((input.path.clone(), input.link.clone()?))).collect();
+    let links =
+        inputs.iter().filter_map(|input| Some((input.path.clone(), input.link.clone()?))).collect_tree();
     let items = inputs.into_iter().filter(|input| input.link.is_none()).map(describe).collect();
     Ok(HttpResponse::Ok().json(AgentInputs { items, next_cursor: None, links }))
 }

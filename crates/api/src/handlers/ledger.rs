@@ -3,6 +3,7 @@
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{CONTENT_DISPOSITION, HeaderMap};
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::{Day, Entry, REASON_BYTES_MAX, Standing, Verdict};
 use escapement_domain::timestamp::Timestamp;
@@ -213,7 +214,7 @@ pub(crate) async fn health(call: Call) -> Result<HttpResponse, Problem> {
         }));
     }
     for items in [&mut health.unhealthy, &mut health.late].into_iter().chain(&mut health.missing) {
-        items.sort_by(|one, other| other.scheduled_at.cmp(&one.scheduled_at));
+        items.shared_sort_by(|one, other| other.scheduled_at.cmp(&one.scheduled_at));
     }
     Ok(HttpResponse::Ok().json(health))
 }

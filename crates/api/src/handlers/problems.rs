@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use actix_web::HttpResponse;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::Entry;
 use escapement_responses::ledger::LedgerItem;
@@ -50,7 +51,7 @@ fn open_problem(call: &Call, caller: &Caller, problem: problems::Problem) -> Ope
 }
 
 fn newest(call: &Call, caller: &Caller, mut entries: Vec<(TaskId, Entry)>) -> Vec<LedgerItem> {
-    entries.sort_by_key(|(_, entry)| Reverse(entry.at));
+    entries.shared_sort_by_key(|(_, entry)| Reverse(entry.at));
     entries.iter().take(RECENT_MAX).map(|(task, entry)| item(call, caller, *task, entry)).collect()
 }
 

@@ -14,7 +14,9 @@ use std::time::Duration;
 use actix_web::http::StatusCode;
 use actix_web::http::header::AUTHORIZATION;
 use actix_web::{HttpMessage as _, HttpRequest};
+use escapement_actors::concurrency;
 use escapement_domain::activity::{ActivityKind, SignIn};
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::replica::CLUSTER_TENANT;
 use escapement_domain::session::{EndedSession, SessionId};
 use escapement_domain::shard::original_of;
@@ -325,7 +327,7 @@ impl Admission {
         let escapement_security::OidcUser { subject, tenant, roles } = user;
         // A user can be in more groups than a cookie holds, so those with grants come first.
         let grants = self.service.access_service().stored_grants(tenant);
-        groups.sort_by_key(|group| {
+        groups.shared_sort_by_key(|group| {
             !grants.iter().any(|(_, stored)| stored.grant.is_for("", std::slice::from_ref(group)))
         });
         let mut bytes = 0;
@@ -408,7 +410,7 @@ impl Admission {
             let service = self.service.clone();
             let principal = principal.clone();
             let correlation = correlation_of(request);
-            actix_web::rt::spawn(async move {
+            concurrency::spawn_local(async move {
                 service.access_service().record_api_key_use(principal, correlation).await
             });
         }

@@ -18,11 +18,12 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ETAG, TRANSFER_ENCODING};
 use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};
+use escapement_actors::concurrency::join_few;
 use escapement_security::certificates;
 use escapement_security::reloadable::Reloadable;
 use escapement_service::{Caller, Consistency, QueueDetails, Service, ServiceError};
 use escapement_telemetry::keepalive::with_keepalive;
-use futures::future::{LocalBoxFuture, join_all};
+use futures::future::LocalBoxFuture;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::{Client, RequestBuilder, Response, redirect, retry};
 use serde::Deserialize;
@@ -162,7 +163,7 @@ async fn idle_workers(service: &Service, request: &dyn Fn(&str) -> Option<Reques
         let peer_response = request(&api)?.timeout(FAN_OUT_TIMEOUT).send().await.ok()?;
         serde_json::from_slice::<Workers>(&peer_response.bytes().await.ok()?).ok()
     });
-    let listed = join_all(outgoing).await.into_iter().flatten().flat_map(|workers| workers.items);
+    let listed = join_few(outgoing).await.into_iter().flatten().flat_map(|workers| workers.items);
     listed.filter(|worker| worker.node.is_none() && worker.running == 0).map(|worker| worker.id).collect()
 }
 

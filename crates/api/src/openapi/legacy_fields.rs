@@ -27,7 +27,7 @@ const EVENT_FIELDS: [&str; 11] = [
 fn fields(names: &[&str]) -> Map<String, Value> {
     let field =
         |name: &&str| ((*name).to_owned(), json!({ "description": DEPRECATION_NOTE, "deprecated": true }));
-    names.iter().map(field).collect()
+    names.iter().map(field).collect_tree()
 }
 
 fn object(properties: Map<String, Value>) -> Value {

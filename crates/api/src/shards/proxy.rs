@@ -14,6 +14,7 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::AUTHORIZATION;
 use actix_web::web::Bytes;
 use actix_web::{HttpMessage as _, HttpRequest, HttpResponse};
+use escapement_actors::concurrency;
 use escapement_domain::record::Hash;
 use escapement_service::ServiceError;
 use escapement_service::shards::HOPS_MAX;
@@ -109,7 +110,7 @@ impl OutgoingBody {
         // The other shard enforces the limit of the route.
         let mut body = StreamedBody::new(request.headers(), payload, usize::MAX, "");
         let (mut sender, chunks) = mpsc::channel(0);
-        actix_web::rt::spawn(async move {
+        concurrency::spawn_local(async move {
             while let Some(chunk) = body.chunk().await.transpose() {
                 let has_failed = chunk.is_err();
                 let chunk = chunk.map_err(|problem| io::Error::other(problem.detail().to_owned()));

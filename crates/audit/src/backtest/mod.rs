@@ -17,6 +17,7 @@ mod workers;
 use std::collections::BTreeMap;
 
 use escapement_domain::change::{Saved, Subject};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::rate::Rate;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::definition::Definition;
@@ -73,7 +74,7 @@ impl Recording {
         let current =
             |subject: &Subject| Some((subject.clone(), Proposed::of(self.state.values.get(subject)?).ok()?));
         let (unchanged, today) =
-            (Proposal::new(), self.initial.keys().filter_map(current).collect::<Proposal>());
+            (Proposal::new(), self.initial.keys().filter_map(current).collect_tree::<Proposal>());
         let mut proposed = today.clone();
         proposed.extend(proposal.clone());
         let review = Review::of(&self, proposal);

@@ -7,6 +7,7 @@ use escapement_actors::wheel::VirtualLeader;
 use escapement_domain::agent::{AgentReport, AgentRequest, JoinToken};
 use escapement_domain::change::{Saved, Subject};
 use escapement_domain::codec::{self, Since};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{Client, NewTask, Origin, Programs, Request, WorkerCapabilities};
 use escapement_domain::identifier::{CommandId, Incarnation, NodeId, TaskId, TenantId};
 use escapement_domain::limits::CAPACITY_MAX;
@@ -139,7 +140,7 @@ impl<'a> Replay<'a> {
         let pools = replica.queue().limits(TENANT).filter_map(|(limit, it)| {
             if let ConcurrencyLimit::Pool(name) = limit { Some((name.clone(), it.capacity)) } else { None }
         });
-        replay.pools = pools.collect();
+        replay.pools = pools.collect_tree();
         replay
     }
 
@@ -197,7 +198,7 @@ impl<'a> Replay<'a> {
     fn add_initial_values(&mut self) {
         let Recording { state, initial, .. } = self.recording;
         let subjects: BTreeSet<&Subject> =
-            state.values.keys().chain(initial.keys()).chain(self.proposal.keys()).collect();
+            state.values.keys().chain(initial.keys()).chain(self.proposal.keys()).collect_tree();
         let value = |subject| initial.get(subject).map_or(state.values.get(subject), Option::as_ref);
         let (mut tasks, settings): (Vec<&Subject>, Vec<_>) =
             subjects.into_iter().partition(|it| matches!(it, Subject::Task(_)));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use escapement_domain::agent::{AgentReport, Labels};
 use escapement_domain::change::{Saved, Subject};
 use escapement_domain::codec::{self, CodecError};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Programs;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::Replica;
@@ -71,11 +72,11 @@ impl SchedulingState {
             is_pruned: false,
             values: subjects
                 .filter_map(|subject| Some((subject.clone(), replica.saved(tenant, &subject)?)))
-                .collect(),
+                .collect_tree(),
             node_programs: None,
             node_slots: workers.map(|worker| worker.slots).fold(0, u32::saturating_add),
             hosts: hosts.map(|(name, it)| (name.clone(), it.labels.clone(), it.report.clone())).collect(),
-            monitors: replica.monitors().of(tenant, TaskId(0)).map(|(task, _)| task).collect(),
+            monitors: replica.monitors().of(tenant, TaskId(0)).map(|(task, _)| task).collect_tree(),
         })
     }
 

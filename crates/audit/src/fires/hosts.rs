@@ -245,11 +245,11 @@ impl HostLedger {
                 step.expand(matrix);
             }
             WorkflowEvent::WorkflowResumed { kept, .. } => {
-                let continued: BTreeSet<u16> = kept.iter().map(|kept| kept.step).collect();
+                let continued: BTreeSet<u16> = kept.iter().map(|kept| kept.step).collect_tree();
                 let rollout = KeptRollout::of_steps(kept);
                 for (position, step) in steps {
                     step.kept = rollout.as_ref().map(|it| {
-                        it.outcomes.keys().filter(|key| key.1 == *position).map(|key| key.0).collect()
+                        it.outcomes.keys().filter(|key| key.1 == *position).map(|key| key.0).collect_tree()
                     });
                     step.continues = step.total > 0 && continued.contains(position);
                 }

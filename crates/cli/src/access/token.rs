@@ -15,6 +15,7 @@ use escapement_client::screen::{Screen, note, pairs, short_time};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
 use escapement_client::{system, with_node};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::security::API_KEY_SUBJECT;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::duration::{LenientDuration, parse_with_months};
@@ -221,10 +222,10 @@ impl TokenCommand {
                     body["queues"] = json!(queues);
                 }
                 if !labels.is_empty() {
-                    body["labels"] = json!(BTreeMap::from_iter(labels));
+                    body["labels"] = json!(labels.into_iter().collect_tree::<BTreeMap<_, _>>());
                 }
                 if !host_labels.is_empty() {
-                    body["host_labels"] = json!(BTreeMap::from_iter(host_labels));
+                    body["host_labels"] = json!(host_labels.into_iter().collect_tree::<BTreeMap<_, _>>());
                 }
                 if !calls.is_empty() {
                     body["calls"] = json!(calls);

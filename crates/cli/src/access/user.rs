@@ -6,6 +6,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_responses::access::{ApiKey, DisabledUser, OwnedTask};
 use escapement_service::access::input::WantedOwner;
 use serde_json::json;
@@ -100,7 +101,7 @@ impl UserCommand {
 pub(super) async fn tasks_of(owner: &str, client: &Client) -> Result<Vec<OwnedTask>, Failure> {
     let mut tasks: Vec<OwnedTask> =
         client.fetch_all(&Request::get(["api", "owners", owner, "tasks"])).await?;
-    tasks.sort_by(|one, other| one.name.cmp(&other.name));
+    tasks.shared_sort_by(|one, other| one.name.cmp(&other.name));
     Ok(tasks)
 }
 

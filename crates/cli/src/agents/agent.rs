@@ -9,6 +9,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note, pairs, short_time};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::zone::Zone;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_responses::List;
 use escapement_responses::agents::{Agent, AgentExtension, JoinToken, NewJoinToken};
 use escapement_service::agents::input::WantedAgentLabels;
@@ -100,8 +101,8 @@ impl ManageCommand {
     pub async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
             Self::Token { labels, expires, names, uses } => {
-                let mut body =
-                    json!({ "labels": BTreeMap::from_iter(labels), "expires": expires, "uses": uses });
+                let labels: BTreeMap<_, _> = labels.into_iter().collect_tree();
+                let mut body = json!({ "labels": labels, "expires": expires, "uses": uses });
                 // Older nodes reject unknown fields.
                 if !names.is_empty() {
                     body["names"] = json!(names);

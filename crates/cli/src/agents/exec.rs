@@ -16,7 +16,7 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_domain::agent::HostSelector;
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -297,7 +297,7 @@ impl HostReport<'_> {
         let request = Request::get(["api", "executions", ""]).query("run_id", Some(self.run));
         let mut items: Vec<Execution> = client.fetch_all(&request).await?;
         items.retain(|item| item.id != run.id);
-        items.sort_by(|one, other| one.host.cmp(&other.host));
+        items.shared_sort_by(|one, other| one.host.cmp(&other.host));
         for item in &items {
             self.print(item, client, screen).await?;
         }

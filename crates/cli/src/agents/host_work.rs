@@ -4,6 +4,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
+use escapement_domain::collecting::SharedSort as _;
 use escapement_responses::List;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::Execution;
@@ -44,7 +45,7 @@ pub(super) async fn show(host: &str, client: &Client, screen: &mut Screen<'_>) -
     };
 
     let mut tasks = Vec::from_iter(listed.items.into_iter().map(|task| with_hold_in_state(task, None)));
-    tasks.sort_by_key(|task| (task.next_fire_at.is_none(), task.next_fire_at.clone()));
+    tasks.shared_sort_by_key(|task| (task.next_fire_at.is_none(), task.next_fire_at.clone()));
     let shown = &tasks[..tasks.len().min(TASKS_SHOWN_MAX)];
     if shown.is_empty() {
         screen.line("\nno task selects this host")?;

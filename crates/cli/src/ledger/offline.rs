@@ -6,6 +6,7 @@ use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::table::visible;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::ledger::{Day, Entry, Ledger, NoRows};
 use escapement_domain::record::{ChainHead, Record, link};
@@ -133,7 +134,7 @@ impl Recomputed {
             );
         }
         tasks.iter_mut().filter(|it| it.name.is_empty()).for_each(|it| it.name = it.task.to_string().into());
-        tasks.sort_by_cached_key(|task| (task.name.to_lowercase(), task.task));
+        tasks.shared_sort_by_cached_key(|task| (task.name.to_lowercase(), task.task));
         Ok(LedgerView { as_of: self.as_of, tasks, ..LedgerView::default() })
     }
 

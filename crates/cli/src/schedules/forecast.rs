@@ -10,6 +10,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, instant, note, or_dash, short_time};
 use escapement_client::table::Table;
 use escapement_client::zone::Zone;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::duration;
 use escapement_responses::schedules::forecast::{LoadForecast, TenantForecast};
@@ -85,7 +86,7 @@ fn steps(load: &LoadForecast, step: Span) -> Vec<(Timestamp, u64)> {
 
 fn peaks(steps: &[(Timestamp, u64)], zone: Zone) -> Table {
     let mut highest: Vec<&(Timestamp, u64)> = steps.iter().filter(|(_, fires)| *fires > 0).collect();
-    highest.sort_by_key(|(begin, fires)| (std::cmp::Reverse(*fires), *begin));
+    highest.shared_sort_by_key(|(begin, fires)| (std::cmp::Reverse(*fires), *begin));
     let mut table = Table::new([&format!("PEAK ({})", zone.name()), ">FIRES"]);
     for (begin, fires) in highest.into_iter().take(PEAKS) {
         table.row([zone.show(*begin), fires.to_string()]);

@@ -13,6 +13,7 @@ use escapement_client::screen::exact_time;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
 use escapement_documents::tasks::typed_value;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::json::Json;
 use escapement_domain::task::parameters::PREVIOUS_RESULT;
 use escapement_domain::timestamp::Span;
@@ -120,7 +121,7 @@ pub(crate) fn typed_values(declared: &BTreeMap<String, Value>, given: &BTreeMap<
         let schema = declared.get(*name).unwrap_or(&Value::Null);
         ((*name).to_owned(), Json::Plain(typed_value(schema, text)))
     });
-    Json::Object(values.collect())
+    Json::Object(values.collect_tree())
 }
 
 impl RunOptions {
@@ -179,7 +180,7 @@ impl RunOptions {
             ("priority", self.priority.map(|priority| Json::Plain(priority.to_string()))),
             ("override_calendar", self.override_calendar.clone().map(Json::Text)),
         ];
-        options.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+        options.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect_tree()
     }
 
     /// Values that the task does not declare are sent too, so that the node names them.

@@ -9,6 +9,7 @@ use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::zone::Zone;
 use escapement_documents::tasks::minimal_fields;
 use escapement_documents::tasks::written;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::monitor::QUEUE as PING_QUEUE;
 use escapement_domain::task::parameters::PREVIOUS_RESULT;
 use escapement_responses::OpenEnum;
@@ -36,14 +37,14 @@ impl Names {
     /// [`Failure`] if a response cannot be read.
     pub(crate) async fn look_up(tasks: &[Task], client: &Client) -> Result<Self, Failure> {
         let entry = |task: &Task| (task.id.clone(), task.definition.name.clone());
-        let mut names: BTreeMap<String, String> = tasks.iter().map(entry).collect();
+        let mut names: BTreeMap<String, String> = tasks.iter().map(entry).collect_tree();
         let triggers = tasks.iter().map(|task| &task.definition.trigger);
         let parts = triggers.flat_map(|trigger| trigger.schedules.iter().chain([trigger]));
         let predecessors = parts.flat_map(|part| &part.tasks).map(String::as_str);
         let steps = tasks.iter().flat_map(|task| steps_of(&task.definition.action));
         let called = steps.filter_map(|(_, step)| written::task_of_step(step));
         let missing: BTreeSet<&str> =
-            predecessors.chain(called).filter(|id| !names.contains_key(*id)).collect();
+            predecessors.chain(called).filter(|id| !names.contains_key(*id)).collect_tree();
         for id in missing.into_iter().take(LOOKUPS_MAX) {
             match client.execute(&Request::get(["api", "scheduled-tasks", id])).await {
                 Ok(found) => names.extend([entry(&found.parse()?)]),
@@ -214,7 +215,7 @@ pub(crate) fn recall_notice(task: &Task, zone: Zone) -> String {
 /// Adds an action or its steps. Scripts and descriptions are shown as text, and the other fields as JSON.
 fn add_action(sheet: &mut Sheet, action: &Value, names: &Names) {
     let steps = escapement_documents::tasks::minimal_steps(action);
-    if action["script"].is_string() {
+    if action["script"].is_string() || action["uses"].is_string() {
         let mut rest = action.clone();
         let script = take_text(&mut rest, "script");
         let is_set = |value: &Value| !json_text(value).is_empty();

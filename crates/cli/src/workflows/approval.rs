@@ -13,6 +13,7 @@ use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::terminal::escaped;
 use escapement_client::zone::Zone;
 use escapement_domain::approval::{CoveredArtifact, artifacts_digest};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::json::{Json, quoted};
 use escapement_domain::record::Hash;
@@ -318,7 +319,7 @@ impl Decision {
 /// The schemas of an approval's parameters.
 pub(crate) fn asked_schemas(approval: &Approval) -> BTreeMap<String, Value> {
     let parsed = |schema: &RawValue| serde_json::from_str(schema.get()).unwrap_or_default();
-    approval.asks_for.iter().map(|(name, schema)| (name.clone(), parsed(schema))).collect()
+    approval.asks_for.iter().map(|(name, schema)| (name.clone(), parsed(schema))).collect_tree()
 }
 
 /// One line about a parameter that an approval asks for.
@@ -338,7 +339,7 @@ async fn value_schemas(id: &str, client: &Client) -> Result<BTreeMap<String, Val
         Err(Failure::Refused(problem)) if problem.status == 409 => {
             let execution: Value = client.fetch(&Request::get(["api", "executions", id])).await?;
             let recorded = execution["result"]["parameters"].as_object().into_iter().flatten();
-            Ok(recorded.map(|(name, value)| (name.clone(), json!({ "default": value }))).collect())
+            Ok(recorded.map(|(name, value)| (name.clone(), json!({ "default": value }))).collect_tree())
         }
         Err(failure) => Err(failure),
     }

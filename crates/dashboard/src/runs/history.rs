@@ -3,6 +3,7 @@
 //! Only events name their actor, and they are indexed by task. A bounded number of the task's events is read
 //! after the execution's start and before its end.
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
 use escapement_domain::extension::EventExtension;
@@ -62,7 +63,7 @@ impl ExecutionHistory {
         add_start(row, &records, &mut add);
         add_user_actions(row, &records, &mut add);
         add_attempts(visitor, row, &mut add);
-        history.entries.sort_by_key(|entry| entry.instant);
+        history.entries.shared_sort_by_key(|entry| entry.instant);
         if is_full {
             let bytes = |entry: &HistoryEntry| html_bytes(&entry.detail);
             history.pager = Some(Pager::cut_to_bytes(

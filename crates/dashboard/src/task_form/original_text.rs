@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_formats::json::{self, Node};
 use serde_json::Value;
 
@@ -30,7 +30,7 @@ fn merge(value: &Value, original: Option<Node<'_>>) -> String {
         known.entry("steps".into()).or_insert((0, steps));
     }
     let mut fields: Vec<_> = fields.iter().collect();
-    fields.sort_by_key(|(name, _)| known.get(*name).map_or(usize::MAX, |(index, _)| *index));
+    fields.shared_sort_by_key(|(name, _)| known.get(*name).map_or(usize::MAX, |(index, _)| *index));
     let members = fields.into_iter().map(|(name, value)| {
         format!("{}:{}", Value::from(name.as_str()), merge(value, known.get(name).map(|(_, node)| *node)))
     });

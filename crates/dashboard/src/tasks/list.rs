@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use askama::Template;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::start::Hold;
@@ -286,7 +287,7 @@ fn labels(query: &ListQuery, survey: &TaskSurvey) -> Vec<Chip> {
         true => vec![(query.label.as_str(), survey.tasks.len())],
         false => survey.labels.iter().map(|(label, count)| (&**label, *count)).collect(),
     };
-    labels.sort_by_key(|(_, count)| Reverse(*count));
+    labels.shared_sort_by_key(|(_, count)| Reverse(*count));
     let chip = |(name, count): (&str, usize)| Chip {
         name: shortened(name),
         icon: None,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::execution::state::Status;
 use escapement_service::agents::AgentView;
 use escapement_service::executions::causes::{error_of, pattern_of};
@@ -113,7 +114,7 @@ impl HostGroups {
     pub(super) async fn of(run: &Run<'_>, step: &WorkflowStep, facts: &HostFacts) -> Self {
         let (service, caller) = (&run.visitor.call.service, &run.visitor.caller);
         let mut rows: Vec<Arc<ExecutionRow>> = step.rows().cloned().collect();
-        rows.sort_by_key(|row| (!row.status.is_failure(), row.status == Status::Succeeded));
+        rows.shared_sort_by_key(|row| (!row.status.is_failure(), row.status == Status::Succeeded));
         // The page of an open run is renewed every second.
         let is_compared = |row: &&Arc<ExecutionRow>| {
             row.attempt > 0 && (row.status.is_failure() || run.view.row.status.is_final())

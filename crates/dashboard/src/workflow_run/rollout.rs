@@ -1,5 +1,6 @@
 //! The chart of a run on each host: one box per host, in as many lanes as ran at once.
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::execution::state::Status;
 use escapement_service::workflows::steps::WorkflowStep;
 
@@ -42,7 +43,7 @@ impl RolloutChart {
         if !(2..=HOSTS_MAX).contains(&rows.len()) {
             return None;
         }
-        rows.sort_by_key(|(started, _)| *started);
+        rows.shared_sort_by_key(|(started, _)| *started);
         let axis = TimeAxis::of(run);
         let (mut lane_ends, mut hosts) = (Vec::new(), Vec::new());
         for (started, row) in &rows {

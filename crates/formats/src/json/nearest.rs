@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::spelling::typos_within;
 
 use super::synonyms::synonym;
@@ -33,7 +34,7 @@ pub fn nearest<'w>(found: &str, allowed: &[&'w str]) -> Option<&'w str> {
         let shared = found.bytes().zip(lower.bytes()).take_while(|(left, right)| left == right).count();
         Some(((typos_within(&found, &lower, limit)?, found.len() - shared), word))
     };
-    let close = BTreeSet::from_iter(allowed.iter().copied().filter_map(typos));
+    let close: BTreeSet<_> = allowed.iter().copied().filter_map(typos).collect_tree();
 
     let (least, word) = close.first()?;
     close.iter().nth(1).is_none_or(|(next, _)| next > least).then_some(*word)

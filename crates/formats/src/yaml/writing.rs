@@ -2,6 +2,7 @@
 //!
 //! Invariant: written text is read back as the same value, also after a browser has submitted it.
 
+use escapement_domain::collecting::SharedSort as _;
 use serde_json::{Map, Value};
 
 use crate::lines;
@@ -29,7 +30,7 @@ pub fn write(value: &Value) -> String {
     match value {
         Value::Object(fields) if !fields.is_empty() => {
             let mut fields: Vec<_> = fields.iter().collect();
-            fields.sort_by_key(|(name, _)| rank(name));
+            fields.shared_sort_by_key(|(name, _)| rank(name));
             fields.into_iter().map(|(name, value)| entry(name, value)).collect()
         }
         Value::Array(items) if !items.is_empty() => {
@@ -48,7 +49,7 @@ pub fn write(value: &Value) -> String {
 pub fn difference(before: &Value, after: &Value) -> Vec<String> {
     let mut names: Vec<&String> = after.as_object().into_iter().flat_map(Map::keys).collect();
     names.extend(before.as_object().into_iter().flat_map(Map::keys).filter(|name| after.get(name).is_none()));
-    names.sort_by_key(|name| rank(name));
+    names.shared_sort_by_key(|name| rank(name));
     let mut lines = Vec::new();
     for name in names {
         match (before.get(name), after.get(name)) {

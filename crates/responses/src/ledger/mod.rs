@@ -6,6 +6,7 @@ pub mod rerun;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::{Counts, Day, Entry, TaskDays, Verdict};
 use escapement_domain::timestamp::Timestamp;
@@ -172,7 +173,9 @@ impl From<&TaskDays> for LedgerTask {
             Some(LedgerDay {
                 date: day.to_string(),
                 verdict: counts.worst()?.name().into(),
-                counts: occurring(counts).map(|(verdict, count)| (verdict.name().into(), count)).collect(),
+                counts: occurring(counts)
+                    .map(|(verdict, count)| (verdict.name().into(), count))
+                    .collect_tree(),
             })
         };
         Self {

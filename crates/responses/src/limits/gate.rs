@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::replica::placement::{self, ConcurrencyLimit};
 use escapement_formats::string_enum;
 use escapement_service::limits::gate_input::PoolCapacity;
@@ -71,7 +72,7 @@ impl ExtendedPool {
                 .held
                 .iter()
                 .map(|(name, holder)| (name.to_string(), holder.to_string()))
-                .collect(),
+                .collect_tree(),
         };
         Self { pool: view.into(), extension }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::Status as DomainStatus;
 pub use escapement_domain::workflow::item_label;
 use escapement_service::access::ScopedNames;
@@ -131,7 +132,7 @@ fn step_of(
         let counts = step.counts().into_iter().map(|(status, count)| (status.name().to_owned(), count));
         MatrixProgress {
             total: step.total,
-            counts: counts.collect(),
+            counts: counts.collect_tree(),
             not_started: step.not_started(),
             items,
             next_cursor,

@@ -4,6 +4,7 @@
 //! for agents that join or are relabelled later. The host itself checks the program, its user and its directory.
 
 use escapement_domain::agent::Hosts;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::security::KeyLimits;
 use escapement_domain::task::definition::Definition;
 use escapement_formats::json::ValidationError;
@@ -117,7 +118,7 @@ impl AccessService<'_> {
                 .filter_map(|(place, hosts)| refused_hosts(principal, usage, place, *hosts))
                 .map(error),
         );
-        errors.sort_by(|one, other| one.pointer.cmp(&other.pointer));
+        errors.shared_sort_by(|one, other| one.pointer.cmp(&other.pointer));
         errors.dedup();
         if usage == StepUse::Run {
             return errors;

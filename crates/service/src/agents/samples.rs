@@ -9,6 +9,7 @@ use escapement_actors::host_samples::{
 };
 use escapement_boxed::boxed;
 use escapement_domain::agent::{AgentId, agent_id, node_host};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::task::rules::Requirement;
 use escapement_formats::json::ValidationError;
@@ -70,7 +71,7 @@ impl<'a> AgentService<'a> {
         self.deps.machine.read(|replica| {
             found.retain(|host, _| replica.agents().get(host).is_some_and(|agent| !agent.is_revoked));
         });
-        found.into_iter().map(|((_, name), (_, sample))| (name, sample)).collect()
+        found.into_iter().map(|((_, name), (_, sample))| (name, sample)).collect_tree()
     }
 
     /// What the program of a running execution uses. The caller has read the row.

@@ -7,6 +7,7 @@ use escapement_boxed::boxed;
 use escapement_domain::alert::{AlertFinding, AlertRequest};
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::{Execution, Stage, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::alerts::StoredAlert;
@@ -85,7 +86,7 @@ impl<'a> AlertService<'a> {
             Vec::from_iter(reading.is_violated.then_some(AlertFinding { about: None, reason }))
         };
         let key = |finding: &AlertFinding| finding.about.map(|(_, execution)| execution);
-        let present: BTreeSet<Option<ExecutionId>> = found.iter().map(key).collect();
+        let present: BTreeSet<Option<ExecutionId>> = found.iter().map(key).collect_tree();
         let name: Arc<str> = name.into();
         let version = stored.version;
         for finding in found.into_iter().filter(|finding| !stored.raised.contains_key(&key(finding))) {

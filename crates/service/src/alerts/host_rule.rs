@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::host_samples::HostSample;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::words::Words;
 use escapement_formats::json::{Field, Node, ValidationError, read_object};
 use escapement_security::Permission;
@@ -92,7 +93,7 @@ impl HostRule {
         let excess = |value: f64| if self.figure == HostMetric::Load { value - limit } else { limit - value };
 
         let mut hosts = Vec::from_iter(samples.iter().filter_map(|(name, it)| Some((name, value_of(it)?))));
-        hosts.sort_by(|(_, one), (_, other)| excess(*other).total_cmp(&excess(*one)));
+        hosts.shared_sort_by(|(_, one), (_, other)| excess(*other).total_cmp(&excess(*one)));
         let violations = hosts.iter().filter(|(_, value)| excess(*value) > 0.0).count();
         hosts.truncate(violations.max(1));
 

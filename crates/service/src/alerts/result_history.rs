@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::alert::AlertFinding;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::alerts::StoredAlert;
@@ -161,7 +162,7 @@ impl<'a> AlertService<'a> {
         if rules.is_empty() {
             return Ok(Vec::new());
         }
-        rules.sort_by_key(|(_, raised)| raised.is_empty());
+        rules.shared_sort_by_key(|(_, raised)| raised.is_empty());
 
         let caller = Caller { consistency: Consistency::Local, ..caller.clone() };
         let _turn = self.take_turn(&caller, LargeRead::Run).await;

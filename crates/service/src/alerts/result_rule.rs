@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::json::steps;
 use escapement_domain::task::definition::Definition;
@@ -283,7 +284,7 @@ impl ResultRule {
     /// Whether the trend up to the `latest` value crosses a limit in time, and the end of the text that says so.
     fn read_trend(&self, latest: (Timestamp, f64), baseline: &Baseline, within: Span) -> (bool, String) {
         let mut values = Vec::from_iter(baseline.values.iter().copied().chain([latest]));
-        values.sort_by_key(|(at, _)| *at);
+        values.shared_sort_by_key(|(at, _)| *at);
 
         let [low, high] = self.limits();
         let crossings =

@@ -9,6 +9,7 @@ use escapement_boxed::boxed;
 use escapement_documents::tasks::{TaskNames, definition_json};
 use escapement_domain::change::{ChangeEvent, Lineage, Saved, SavedTask, Subject};
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::CHANGES_PER_COMMAND_MAX;
@@ -146,7 +147,7 @@ impl<'a> ChangeService<'a> {
             }
             (_, Saved::Grant(grant)) => {
                 let labels = grant.labels.iter().filter_map(|label| label.split_once('='));
-                let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+                let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect_tree();
                 let wanted =
                     WantedGrant { subject: grant.subject.to_string(), role: grant.role.to_string(), labels };
                 self.access_service().put_grant(caller, name, wanted, roles).await.map(drop)
@@ -193,7 +194,8 @@ impl<'a> ChangeService<'a> {
             .iter()
             .filter_map(|it| if let Subject::Task(id) = it.part.subject { Some((id, it)) } else { None });
         let restored = with_ids.clone().filter(|(_, it)| it.current.is_none());
-        let names: TaskNames = restored.map(|(id, it)| (self.name_of(caller, &it.part), vec![id])).collect();
+        let names: TaskNames =
+            restored.map(|(id, it)| (self.name_of(caller, &it.part), vec![id])).collect_tree();
         // A simultaneous undo may have restored one of them already.
         let reverted = Vec::from_iter(with_ids.clone().map(|(id, _)| id));
         let taken: BTreeMap<_, _> =

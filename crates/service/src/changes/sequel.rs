@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use escapement_documents::tasks::definition_json;
 use escapement_domain::change::{ChangeEvent, Saved, Subject};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::task::name::TaskName;
@@ -157,7 +158,7 @@ impl ChangeService<'_> {
                 successors.explain(*other);
                 (*other, StandIn { name: name.clone(), has_same_trigger, is_uncertain: false })
             });
-            sequel.stand_ins.insert(id, found.collect());
+            sequel.stand_ins.insert(id, found.collect_tree());
         }
         Ok(sequel)
     }

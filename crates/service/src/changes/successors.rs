@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_documents::tasks::definition_json;
 use escapement_domain::change::{Saved, Subject};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::name::TaskName;
 use escapement_domain::task::sealed::Sealed;
@@ -132,6 +133,6 @@ impl Successors {
         found
             .into_iter()
             .map(|id| (*id, self.names.get(id).cloned().unwrap_or_else(|| id.to_string().into())))
-            .collect()
+            .collect_tree()
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::change::{ChangeEvent, Saved, Subject};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::BACKFILL_INSTANTS_MAX;
@@ -317,7 +318,7 @@ fn add_successors(
 /// The tenant's calendars before and after a change.
 fn calendars_around(replica: &Replica, tenant: TenantId, change: &Change) -> [Calendars; 2] {
     let current: Calendars =
-        replica.calendars().of(tenant).map(|(name, it)| (name.clone(), it.calendar.clone())).collect();
+        replica.calendars().of(tenant).map(|(name, it)| (name.clone(), it.calendar.clone())).collect_tree();
     let mut calendars = [current.clone(), current];
     for part in &change.parts {
         for (calendars, saved) in calendars.iter_mut().zip([&part.before, &part.after]) {
@@ -357,7 +358,7 @@ impl<'a> ChangeService<'a> {
         let read_changes = move |service: &crate::Service| {
             let service = service.change_service();
             tasks.iter_mut().try_for_each(|task| service.recall_definition(tenant, &shared, task))?;
-            let earlier = tasks.iter().map(|task| (task.id, task.definition.clone())).collect();
+            let earlier = tasks.iter().map(|task| (task.id, task.definition.clone())).collect_tree();
             let mut successors = Successors::of(&shared, &others)?;
             let mut sequel = service.sequel_of(tenant, &tenant_name, &shared, &earlier, &mut successors)?;
             for task in tasks.iter().filter(|_| has_deletions) {
@@ -367,7 +368,7 @@ impl<'a> ChangeService<'a> {
         };
         let (tasks, sequel) = self.offload(caller.tenant(), read_changes).await?;
 
-        let mut ids = BTreeSet::from_iter(tasks.iter().map(|task| task.id));
+        let mut ids: BTreeSet<_> = tasks.iter().map(|task| task.id).collect_tree();
         ids.extend(sequel.stand_ins.values().flat_map(BTreeMap::keys));
         let now = self.now();
         let mut search = self.deps.machine.read(|replica| {
@@ -378,7 +379,7 @@ impl<'a> ChangeService<'a> {
                 change: change.clone(),
                 sequel,
                 calendars: calendars_around(replica, tenant, change),
-                present: ids.iter().map(|id| (*id, Present::of(replica, tenant, *id))).collect(),
+                present: ids.iter().map(|id| (*id, Present::of(replica, tenant, *id))).collect_tree(),
                 restored_at: replica.restored_at(tenant),
                 now,
                 is_reverted,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::change::{Saved, Subject};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::Replica;
@@ -150,7 +151,7 @@ impl<'a> ChangeService<'a> {
         tenant: TenantId,
         Undone { reversals, notes, .. }: &mut Undone,
     ) {
-        let reverted: BTreeSet<Subject> = reversals.iter().map(|it| it.part.subject.clone()).collect();
+        let reverted: BTreeSet<Subject> = reversals.iter().map(|it| it.part.subject.clone()).collect_tree();
         let is_used = |replica: &Replica, subject: &Subject| {
             let mut others =
                 replica.tasks_of(tenant, None).filter(|task| !reverted.contains(&Subject::Task(task.id)));

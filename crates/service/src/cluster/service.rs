@@ -11,6 +11,7 @@ use escapement_actors::worker::clocks::TOLERANCE_MS;
 use escapement_boxed::boxed;
 use escapement_domain::activity::ActivityKind;
 use escapement_domain::agent::AgentId;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -413,7 +414,7 @@ impl<'a> ClusterService<'a> {
     #[boxed('a)]
     pub async fn apis(self) -> Vec<String> {
         let ClusterStatus { leader, mut nodes, .. } = self.deps.cluster.status().await;
-        nodes.sort_by_key(|node| (Some(node.id) != leader, node.id));
+        nodes.shared_sort_by_key(|node| (Some(node.id) != leader, node.id));
         nodes.into_iter().map(|node| node.api).collect()
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::TaskChangeRequest;
 use escapement_documents::tasks::date_errors;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
 use escapement_formats::json::ValidationError;
@@ -20,7 +21,7 @@ pub(crate) type PlannedTasks<'a> = BTreeMap<TaskId, Option<&'a Definition>>;
 type Change = (Arc<str>, TaskChangeRequest);
 
 pub(crate) fn planned_tasks(changes: &[Change]) -> PlannedTasks<'_> {
-    changes.iter().map(|(_, change)| (change.task(), change.definition())).collect()
+    changes.iter().map(|(_, change)| (change.task(), change.definition())).collect_tree()
 }
 
 impl DateService<'_> {

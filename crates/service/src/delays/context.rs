@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use escapement_documents::tasks::{changed_fields, definition_json};
 use escapement_domain::change::{Saved, Subject};
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
 use escapement_domain::replica::placement::ConcurrencyLimit;
@@ -26,7 +27,7 @@ impl Tracer<'_> {
     pub(super) fn add_context(&self, row: &ExecutionRow, periods: &mut [Period]) -> Result<(), ServiceError> {
         let mut longest: Vec<&mut Period> =
             periods.iter_mut().filter(|it| it.duration >= DELAY_MIN).collect();
-        longest.sort_by_key(|it| std::cmp::Reverse(it.duration));
+        longest.shared_sort_by_key(|it| std::cmp::Reverse(it.duration));
         let mut seen = BTreeSet::new();
         for (position, period) in longest.into_iter().take(NOTED_PERIODS_MAX).enumerate() {
             let mut notes = Vec::new();

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
 use escapement_domain::change::Subject;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::start::StartEvent;
 use escapement_domain::task::rules::Rules;
@@ -36,7 +37,7 @@ impl<'a> Tracer<'a> {
         }
         let mut holds = self.holds_by(&Subject::Task(row.task), wait.clone())?;
         holds.extend(self.freezes(row, rules, wait.clone())?);
-        holds.sort_by_key(|hold| hold.from);
+        holds.shared_sort_by_key(|hold| hold.from);
 
         let mut periods = Vec::new();
         let mut from = wait.start;

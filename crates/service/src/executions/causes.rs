@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::{GiveUpCause, SkipReason};
 use escapement_domain::execution::error_line::ErrorLine;
 use escapement_domain::execution::failure::FailureClass;
@@ -316,7 +317,7 @@ impl<'a> ExecutionService<'a> {
                 failures.push(Failure { step: path, place, item, row, is_allowed });
             }
         }
-        failures.sort_by_key(|failure| (failure.is_allowed, failure.row.finished_at));
+        failures.shared_sort_by_key(|failure| (failure.is_allowed, failure.row.finished_at));
         Ok(failures)
     }
 

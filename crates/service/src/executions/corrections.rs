@@ -8,6 +8,7 @@ use std::sync::Arc;
 use escapement_documents::tasks::given_values;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::extension::RejectionExtension;
 use escapement_domain::json::Json;
@@ -121,7 +122,7 @@ impl RetryCorrection {
             ("latest", Json::Plain(self.latest.to_string())),
         ];
         let again = self.again.then(|| ("again", Json::Plain("true".into())));
-        sealed(fields.into_iter().chain(again).map(|(name, value)| (name.to_owned(), value)).collect())
+        sealed(fields.into_iter().chain(again).map(|(name, value)| (name.to_owned(), value)).collect_tree())
     }
 
     /// Refuses secret values and files, before the correction is recorded anywhere.

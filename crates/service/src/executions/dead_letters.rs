@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::{ExecutionSelection, Idempotency, Request};
 use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::Status;
@@ -79,7 +80,7 @@ impl<'a> ExecutionService<'a> {
         let retried = runs
             .map(|of_run| self.retry_sequentially(caller, of_run))
             .buffer_unordered(CONCURRENT_RETRIES_MAX);
-        let mut outcomes: BTreeMap<ExecutionId, _> = retried.concat().await.into_iter().collect();
+        let mut outcomes: BTreeMap<ExecutionId, _> = retried.concat().await.into_iter().collect_tree();
         let mut result = Retried { next, ..Retried::default() };
         for id in executions {
             match outcomes.remove(&id) {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
@@ -88,7 +89,7 @@ impl<'a> ExecutionService<'a> {
         merged.items.retain(|row| {
             Some(row.id) >= merged.next && self.access_service().reaches_task(caller, row.task)
         });
-        merged.items.sort_by_key(|row| std::cmp::Reverse(row.id));
+        merged.items.shared_sort_by_key(|row| std::cmp::Reverse(row.id));
         merged.items.dedup_by_key(|row| row.id);
         if merged.items.len() > query.limit {
             merged.items.truncate(query.limit);
@@ -112,7 +113,7 @@ impl<'a> ExecutionService<'a> {
             let query = ExecutionQuery { status: Some(status), ..ExecutionQuery::newest(limit) };
             found.extend(self.executions(caller, &query).await?.items);
         }
-        found.sort_by_key(|row| std::cmp::Reverse(row.id));
+        found.shared_sort_by_key(|row| std::cmp::Reverse(row.id));
         found.truncate(limit);
         Ok(found)
     }

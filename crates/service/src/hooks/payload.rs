@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::expression::Expression;
 use escapement_domain::json::{Json, steps};
 use escapement_domain::task::definition::Definition;
@@ -74,7 +75,7 @@ fn select(value: &Json, paths: &[&[String]]) -> Json {
             let kept = children
                 .iter()
                 .filter_map(|(name, paths)| Some(((*name).to_owned(), select(fields.get(*name)?, paths))));
-            Json::Object(kept.collect())
+            Json::Object(kept.collect_tree())
         }
         Json::List(elements) => {
             let mut kept = Vec::new();

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_domain::counting::{Closure, RunDates, RunKind};
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::TaskId;
@@ -117,7 +118,7 @@ impl LedgerService<'_> {
         let current = |replica: &escapement_domain::replica::Replica| {
             Some(replica.work_under_way(replica.task(task.tenant, task.id)?))
         };
-        self.deps.machine.read(current).into_iter().flatten().collect()
+        self.deps.machine.read(current).into_iter().flatten().collect_tree()
     }
 
     /// The closure of the occurrence at a scheduled time.
@@ -180,7 +181,7 @@ impl LedgerService<'_> {
         let days =
             Day(timetable.dates_of(first).business.0 - 1)..=Day(timetable.dates_of(last).business.0 + 1);
         let verdicts = self.verdicts(tenant, task.id, days)?;
-        let listed = BTreeMap::from_iter(verdicts.entries.iter().map(|entry| (entry.at, entry)));
+        let listed: BTreeMap<_, _> = verdicts.entries.iter().map(|entry| (entry.at, entry)).collect_tree();
         let under_way = self.work_under_way(task);
 
         let mut by_runs = BTreeMap::new();
@@ -221,7 +222,7 @@ impl LedgerService<'_> {
             let closure = recorded.or_else(|| under_way.get(&at).cloned()).or_else(is_coming);
             judged.push(JudgedInstant { at, dates, closure });
         }
-        judged.sort_by_key(|instant| instant.at);
+        judged.shared_sort_by_key(|instant| instant.at);
         Ok(judged)
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::{LeftOut, Place, Standing};
 use escapement_security::Permission;
@@ -75,8 +76,8 @@ impl<'a> LedgerService<'a> {
         tenant: &str,
         tasks: &[TaskId],
     ) -> Result<BTreeMap<TaskId, Standing>, ServiceError> {
-        let found =
-            self.read(tenant, |reader| tasks.iter().map(|task| (*task, reader.standing(*task))).collect());
+        let found = self
+            .read(tenant, |reader| tasks.iter().map(|task| (*task, reader.standing(*task))).collect_tree());
         Ok(found?.unwrap_or_default())
     }
 }

@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::ledger::{Counts, Day, Entry, Reader, TaskDays, Verdict};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -167,7 +168,7 @@ impl<'a> LedgerService<'a> {
             });
             Some(((id, entry.at), end?))
         };
-        pending.filter_map(estimate).take(ESTIMATES_MAX).collect()
+        pending.filter_map(estimate).take(ESTIMATES_MAX).collect_tree()
     }
 
     /// The tasks that the caller may read and the query may select, in batches.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Request;
 use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::ExecutionId;
@@ -164,7 +165,7 @@ impl<'a> LimitService<'a> {
             let ConcurrencyLimit::Pool(name) = pool else { return None };
             let state = replica.queue().limit(replica.tenant_number(caller.tenant())?, pool)?;
             let held = replica.held_members(name, state).map(|(member, holder)| (member.clone(), holder));
-            Some(PoolMembers { all: state.members().to_vec(), held: held.collect() })
+            Some(PoolMembers { all: state.members().to_vec(), held: held.collect_tree() })
         });
         found.unwrap_or_default()
     }

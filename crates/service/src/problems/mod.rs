@@ -23,6 +23,7 @@ mod waits;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::ledger::Entry;
 use escapement_domain::timestamp::Timestamp;
@@ -244,7 +245,7 @@ impl<'a> ProblemService<'a> {
         self.onsets.prune(self.now());
         self.list_conditions(caller, text, &mut list).await;
 
-        list.items.sort_by_key(|problem| (problem.kind, problem.since));
+        list.items.shared_sort_by_key(|problem| (problem.kind, problem.since));
         Ok(list)
     }
 

@@ -17,6 +17,7 @@ pub mod verdicts;
 
 use escapement_audit::fires::Range;
 use escapement_boxed::boxed;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::ledger::{Counts, Verdict};
 use escapement_domain::timestamp::{Span, Timestamp};
 pub use table::table;
@@ -201,7 +202,7 @@ impl Report {
                 tasks.push((cured, name.clone().unwrap_or_else(|| task.to_string()), metrics.failed()));
             }
         }
-        tasks.sort_by_key(|(cured, ..)| std::cmp::Reverse(*cured));
+        tasks.shared_sort_by_key(|(cured, ..)| std::cmp::Reverse(*cured));
 
         let mut lines = Vec::new();
         for (cured, name, failed) in tasks.iter().take(CURED_TASKS) {

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::Permission;
@@ -343,7 +343,7 @@ impl<'a> ReportService<'a> {
             *failures.entry(task).or_default() += 1;
         }
         let mut failures: Vec<_> = failures.into_iter().collect();
-        failures.sort_by_key(|(_, count)| Reverse(*count));
+        failures.shared_sort_by_key(|(_, count)| Reverse(*count));
         let mut chosen: BTreeSet<TaskId> = failures.into_iter().take(limit).map(|(task, _)| task).collect();
         if chosen.len() < limit {
             let filter = TaskFilter { ran_since: Some(query.from), ..TaskFilter::default() };

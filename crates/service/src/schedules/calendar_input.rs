@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use escapement_documents::tasks::{check_name, description};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
 use escapement_domain::schedule::calendar as domain;
 use escapement_domain::schedule::calendar::{Calendar, DatedWindow, Days, NamedDays, Window};
@@ -70,7 +71,7 @@ impl From<CalendarBody> for Calendar {
         extension.is_enforced = enforce;
 
         let names = (0..).zip(&days).filter_map(|(position, entry)| Some((position, entry.name.clone()?)));
-        extension.day_names = names.collect::<BTreeMap<u32, String>>().into();
+        extension.day_names = names.collect_tree::<BTreeMap<u32, String>>().into();
         let days: Vec<Days> = days.iter().map(|entry| entry.days).collect();
         extension.has_weekdays = days.iter().any(Days::are_weekdays);
 

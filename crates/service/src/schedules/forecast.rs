@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency;
 use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::calendars::Calendars;
@@ -132,7 +133,7 @@ impl<'a> ScheduleService<'a> {
             }
             recent.is_computing = true;
         }
-        let computation = tokio::spawn(async move {
+        let computation = concurrency::spawn(async move {
             let began = service.clock().monotonic();
             let result = service.schedule_service().forecast(&caller, &query).await;
             let ended = service.clock().monotonic();

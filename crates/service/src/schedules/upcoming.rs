@@ -9,6 +9,7 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::calendars::Calendars;
 use escapement_domain::replica::slots::Slots;
@@ -77,7 +78,7 @@ async fn earliest(
 ) -> Result<Vec<(Timestamp, TaskId, u32)>, ServiceError> {
     let mut chunks: Vec<_> =
         tasks.chunks().iter().filter_map(|chunk| Some((chunk.earliest()?, chunk))).collect();
-    chunks.sort_by_key(|(earliest, _)| *earliest);
+    chunks.shared_sort_by_key(|(earliest, _)| *earliest);
     let mut heap: BinaryHeap<(Timestamp, TaskId, u32)> = BinaryHeap::with_capacity(limit + 1);
     for (index, (earliest, chunk)) in chunks.into_iter().enumerate() {
         let is_full = heap.len() >= limit;

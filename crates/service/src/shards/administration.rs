@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
+use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
 use escapement_domain::command::Idempotency;
 use escapement_domain::response::Rejection;
 use escapement_domain::shard::{Location, ShardRejection};
 use escapement_formats::json::{Node, ValidationError, read, request_body, shown};
 use escapement_security::{Permission, Role};
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -216,7 +216,7 @@ impl<'a> ShardService<'a> {
         let was_active = deleted.is_some_and(|report| report.view.is_deleted);
         others.push(self.deps.name.clone());
         others.retain(|shard| *shard != home);
-        let outcomes = join_all(others.iter().map(|shard| delete(shard, Operation::DeleteCopies))).await;
+        let outcomes = join_few(others.iter().map(|shard| delete(shard, Operation::DeleteCopies))).await;
         let mut problems = Vec::new();
         for (shard, outcome) in others.iter().zip(outcomes) {
             match outcome {

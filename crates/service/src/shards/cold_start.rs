@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency;
 use escapement_actors::intent::Intent;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
@@ -27,7 +28,7 @@ impl ShardService<'_> {
     /// Releases the machine, which the caller has held, once all other shards have responded. If one has not after 10
     /// seconds, it opens an incident, and releases the machine anyway unless it `waits`.
     pub fn check_shards_at_start(self, waits: bool) {
-        tokio::task::spawn_local(run((*self).clone(), waits));
+        concurrency::spawn_local(run((*self).clone(), waits));
     }
 
     pub(crate) fn cold_start_warnings(self) -> Vec<String> {

@@ -8,12 +8,12 @@
 
 use std::sync::Arc;
 
+use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::record::Hash;
 use escapement_domain::replica::Replica;
 use escapement_domain::shard::{Location, ShardRequest, ShardStep};
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::ShardService;
@@ -167,7 +167,7 @@ impl<'a> ShardService<'a> {
             let presence = found.or_else(|error| self.last_presence(&shard, tenant).ok_or(error))?;
             Ok::<_, ServiceError>((shard, presence))
         });
-        let responses = join_all(queries).await;
+        let responses = join_few(queries).await;
         if let Some(holder) = responses.iter().flatten().find(|(_, presence)| presence.holds_tenant()) {
             return Ok(Some(holder.clone()));
         }
@@ -182,7 +182,7 @@ impl<'a> ShardService<'a> {
             self.peers().into_iter().filter(|shard| **shard != *directory).map(|shard| async move {
                 self.presence_on(&shard, tenant).await.ok()?.holds_tenant().then_some(shard)
             });
-        join_all(queries).await.into_iter().flatten().next()
+        join_few(queries).await.into_iter().flatten().next()
     }
 
     /// Follows a tenant's moves, which may end on this shard.

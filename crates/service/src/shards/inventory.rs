@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::Status;
@@ -14,7 +15,6 @@ use escapement_domain::replica::{CLUSTER_TENANT, Replica};
 use escapement_domain::shard::{Location, Place, original_of};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::Permission;
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::link::{LinkError, LinkRequest};
@@ -91,7 +91,7 @@ impl<'a> ShardService<'a> {
         });
         let mut shards = Vec::new();
         let mut by_name: BTreeMap<Arc<str>, Vec<TenantView>> = BTreeMap::new();
-        for (shard, tenants) in std::iter::once(own).chain(join_all(others).await) {
+        for (shard, tenants) in std::iter::once(own).chain(join_few(others).await) {
             shards.push((shard.clone(), tenants.as_ref().err().cloned()));
             for LocalTenant { name, view, is_paused, load, has_copy } in tenants.unwrap_or_default() {
                 let report = MoveReport { shard: shard.clone(), view };

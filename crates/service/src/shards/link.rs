@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use escapement_actors::concurrency;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::codec::{self, Since};
@@ -127,7 +128,7 @@ impl<'a> ShardService<'a> {
     pub fn connect(self, link: Arc<dyn ShardLink>) {
         if self.shards.link.set(link).is_ok() {
             self.start_routing();
-            tokio::task::spawn_local(super::mover::run((*self).clone()));
+            concurrency::spawn_local(super::mover::run((*self).clone()));
         }
     }
 

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency;
 use escapement_domain::codec;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
@@ -51,7 +52,7 @@ pub(super) async fn run(service: Service) {
             service.deps.machine.read(|replica| {
                 for (tenant, _) in replica.residencies().iter().filter(|(_, it)| target_of(it).is_some()) {
                     running.entry(tenant.clone()).or_insert_with(|| {
-                        AbortOnDropHandle::new(tokio::task::spawn_local(drive(
+                        AbortOnDropHandle::new(concurrency::spawn_local(drive(
                             service.clone(),
                             tenant.clone(),
                         )))

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency;
 use escapement_boxed::boxed;
 use escapement_domain::codec;
 use escapement_domain::event::Event;
@@ -166,11 +167,11 @@ impl<'a> ShardService<'a> {
             return;
         }
         for shard in self.peers() {
-            tokio::task::spawn_local(linking::monitor((*self).clone(), shard));
+            concurrency::spawn_local(linking::monitor((*self).clone(), shard));
         }
         let state = self.shards.clone();
         let ((), mut entries) = self.deps.machine.subscribe(|_, _| ());
-        tokio::task::spawn_local(async move {
+        concurrency::spawn_local(async move {
             while let Some(applied) = entries.recv().await {
                 if applied.restored || applied.records.iter().any(|it| matches!(it.event, Event::Shard(..))) {
                     state.routing.moves.send_replace(());

@@ -16,6 +16,7 @@ use escapement_documents::tasks::{
 };
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Changed;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::BULK_TASKS_MAX;
@@ -166,7 +167,7 @@ impl<'a> TaskService<'a> {
         }));
         let has_successors = after.iter().any(|tasks| !tasks.is_empty());
 
-        let mut earlier: EarlierTasks = ids.iter().map(|id| (*id, None)).collect();
+        let mut earlier: EarlierTasks = ids.iter().map(|id| (*id, None)).collect_tree();
         let mut changes = BTreeMap::new();
         let mut errors = Vec::new();
         let order =
@@ -204,7 +205,7 @@ impl<'a> TaskService<'a> {
             let planned = crate::dates::planned_tasks(&items);
             let written = items.iter().filter_map(|(pointer, change)| Some((pointer, change.definition()?)));
             let found = written.flat_map(|(pointer, it)| self.relation_errors(caller, it, &planned, pointer));
-            let saved = BTreeSet::from_iter(ids.iter().chain(request.delete.keys()));
+            let saved: BTreeSet<_> = ids.iter().chain(request.delete.keys()).collect_tree();
             let stale = items.iter().filter_map(|(pointer, change)| {
                 self.stale_zone_error(caller, change.task(), &planned, &|id| saved.contains(&id), pointer)
             });
@@ -234,7 +235,7 @@ impl<'a> TaskService<'a> {
 
     /// The positions of the tasks `ids`, each after those that it can inherit from. `after` has their predecessors.
     fn planning_order(self, caller: &Caller, ids: &[TaskId], after: &[Vec<TaskId>]) -> Vec<usize> {
-        let positions: BTreeMap<TaskId, usize> = ids.iter().copied().zip(0..).collect();
+        let positions: BTreeMap<TaskId, usize> = ids.iter().copied().zip(0..).collect_tree();
         let predecessors = |id| match positions.get(&id) {
             Some(position) => after[*position].clone(),
             None => {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::TaskChangeRequest;
 use escapement_documents::tasks::placed_calls;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::state::Task;
@@ -33,7 +34,8 @@ pub(crate) fn ordered(
     caller: &Caller,
 ) -> Result<Vec<Item>, ValidationError> {
     let tasks: Vec<TaskId> = items.iter().map(|(_, change)| change.task()).collect();
-    let mut planned = PlannedState { changes: tasks.iter().copied().zip(items).collect(), replica, caller };
+    let mut planned =
+        PlannedState { changes: tasks.iter().copied().zip(items).collect_tree(), replica, caller };
     let by_trigger =
         predecessors_first(&tasks, |task| planned.after(task)).map_err(|it| planned.cycle_error(it))?;
     predecessors_first(&tasks, |task| planned.calls(task))

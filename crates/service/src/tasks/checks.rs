@@ -7,6 +7,7 @@ use escapement_documents::tasks::{
     ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, keep_stored_utc,
     predecessor_names, unfit_calendars, written_name,
 };
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::rules::Timing;
@@ -96,7 +97,7 @@ impl<'a> TaskService<'a> {
         pointer: &str,
         occasion: Occasion,
     ) -> Result<ValidatedTask, Vec<ValidationError>> {
-        let planned = id.into_iter().map(|id| (id, Some(&checked.definition))).collect();
+        let planned = id.into_iter().map(|id| (id, Some(&checked.definition))).collect_tree();
         let mut errors = Vec::new();
         if occasion != Occasion::Plan {
             errors.extend(self.date_service().errors(caller, id, &checked.definition, &planned, pointer));
@@ -155,7 +156,7 @@ impl<'a> TaskService<'a> {
         let own = predecessor_names(node)
             .into_iter()
             .filter_map(|name| Some((name.clone(), names.get(&name)?.clone())));
-        let check = self.validator(caller, purpose, pointer.to_owned(), own.collect::<TaskNames>());
+        let check = self.validator(caller, purpose, pointer.to_owned(), own.collect_tree::<TaskNames>());
         self.validate(caller, node, true, check).await
     }
 

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::{Execution, Stage};
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::ledger::Standing;
@@ -126,7 +127,7 @@ impl TaskService<'_> {
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return BTreeMap::new() };
         self.deps.machine.read(|replica| {
             let leased = replica.leased().filter(|open| open.tenant == tenant);
-            let served: BTreeSet<&str> = leased.filter_map(|open| queue_of(open)).collect();
+            let served: BTreeSet<&str> = leased.filter_map(|open| queue_of(open)).collect_tree();
             let explain = |open: &Execution| match queued(open, replica) {
                 ("no_worker" | "host_unknown" | "host_offline" | "host_not_allowed", detail) => Some(detail),
                 ("queue", _) if now.since(open.queued_at) >= UNSERVED_AFTER => {
@@ -143,7 +144,7 @@ impl TaskService<'_> {
             ids.iter()
                 .filter(|id| replica.monitors().get(tenant, **id).is_none())
                 .filter_map(of_task)
-                .collect()
+                .collect_tree()
         })
     }
 }

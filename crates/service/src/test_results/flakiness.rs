@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_executor::junit::CaseStatus;
 
 use super::merging::CaseSource;
@@ -67,7 +68,7 @@ impl FlakyCases {
             }
         }
         let mut cases: Vec<FlakyCase> = found.into_values().collect();
-        cases.sort_by_key(|case| (Reverse(case.flaky), Reverse(case.failed), case.results));
+        cases.shared_sort_by_key(|case| (Reverse(case.flaky), Reverse(case.failed), case.results));
         let counted = window.runs.iter().filter(|(run, record)| record.is_some() && run.exclusion.is_none());
         Self { cases, executions: counted.count(), problems: window.problems.clone() }
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use escapement_boxed::boxed;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::timestamp::Timestamp;
 use escapement_executor::junit::{CaseCounts, CaseStatus};
@@ -136,7 +137,7 @@ impl<'a> TestResultService<'a> {
             executions += found.executions;
             cases.extend(found.cases.into_iter().take(REPORT_CASES_MAX).map(|case| (name.clone(), case)));
         }
-        cases.sort_by_key(|(_, case)| std::cmp::Reverse((case.flaky, case.failed)));
+        cases.shared_sort_by_key(|(_, case)| std::cmp::Reverse((case.flaky, case.failed)));
         let mut flaky = Vec::new();
         for (task, case) in cases.iter().take(REPORT_CASES_MAX) {
             let name = case.full_name.replace(char::is_control, " ");

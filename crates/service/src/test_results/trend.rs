@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::test_exemption::Exemptions;
@@ -204,7 +205,7 @@ impl Window {
             }
         }
 
-        cases.sort_by_cached_key(|case| {
+        cases.shared_sort_by_cached_key(|case| {
             let flakiness = if case.group == CaseGroup::Flaky { case.flaky_runs() } else { 0 };
             (case.group, Reverse((flakiness, case.since)))
         });

@@ -13,6 +13,7 @@ use escapement_boxed::boxed;
 use escapement_documents::tasks::approval_values;
 use escapement_domain::approval::{CoveredArtifact, artifacts_digest};
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_domain::command::Request;
 use escapement_domain::execution::state::{Execution, Occurrence};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -341,7 +342,7 @@ impl<'a> WorkflowService<'a> {
             let open = tenant.into_iter().flat_map(|tenant| replica.waiting_approvals(tenant));
             open.filter_map(|open| WaitingApproval::of(replica, open, caller)).collect()
         });
-        waiting.sort_by_key(|approval| (approval.requested_at, approval.id));
+        waiting.shared_sort_by_key(|approval| (approval.requested_at, approval.id));
         Ok(waiting)
     }
 
@@ -408,7 +409,7 @@ impl<'a> WorkflowService<'a> {
         };
         let parameter =
             |value: &Json| Parameter { schema: "{}".into(), default: Some(value.to_string()), from: None };
-        Ok(values.iter().map(|(name, value)| (name.clone(), parameter(value))).collect())
+        Ok(values.iter().map(|(name, value)| (name.clone(), parameter(value))).collect_tree())
     }
 
     /// Grants or rejects an approval.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::workflow::Plan;
 
@@ -65,7 +66,7 @@ impl<'a> HostGrid<'a> {
             let unsuccessful = cells.iter().flatten().copied().filter(|row| row.status != Status::Succeeded);
             hosts.push(HostRow { name, cause: unsuccessful.min_by_key(|row| urgency(row)), cells });
         }
-        hosts.sort_by_cached_key(|host| {
+        hosts.shared_sort_by_cached_key(|host| {
             let successes = host.cells.iter().flatten().filter(|row| row.status == Status::Succeeded);
             (host.cause.map_or(u8::MAX, urgency), successes.count())
         });

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_domain::command::{RecalledRun, RecalledSkip, RecalledStep, Reopening, Request};
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -274,7 +274,7 @@ impl<'a> WorkflowService<'a> {
             ends.extend(before.max_by_key(|(at, _)| *at).map(|(at, ended)| (at, *task, ended)));
         }
         if only_failures {
-            ends.sort_by_key(|(at, _, _)| std::cmp::Reverse(*at));
+            ends.shared_sort_by_key(|(at, _, _)| std::cmp::Reverse(*at));
             ends.truncate(1);
         }
         let end = |ended: &ExecutionRow| StepOutcome {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{Offer, PendingRerun, Question, TaskDay, TaskKey};
 use crate::by_date::{Answer, DateEvent, is_forgotten, unstarted_join};
 use crate::capability::Capability;
+use crate::collecting::CollectTree as _;
 use crate::day::Day;
 use crate::event::Event;
 use crate::execution::state::{Execution, Occurrence, Status};
@@ -429,7 +430,7 @@ impl Replica {
             .is_some_and(|day| day.rerun.is_none() && day.join.as_ref().is_some_and(|join| !join.has_run));
         let Some(after) = self.chains.graph().after(key.0, key.1).filter(|_| is_open) else { return };
         let outcome = |task: &TaskId| Some((*task, self.consumed_outcome(key.0, *task, date)?.clone()));
-        let causes = BTreeMap::from_iter(after.tasks.iter().filter_map(outcome));
+        let causes: BTreeMap<_, _> = after.tasks.iter().filter_map(outcome).collect_tree();
         if causes.len() < after.tasks.len() && !is_forced {
             return;
         }

@@ -9,6 +9,7 @@ use super::{Question, TaskKey};
 use crate::by_date::{
     DateEvent, RERUN_TASKS_MAX, Rerun, RerunEntry, RerunRejection, RerunStart, is_forgotten,
 };
+use crate::collecting::CollectTree as _;
 use crate::day::Day;
 use crate::event::RunOrigin;
 use crate::execution::state::{Execution, Occurrence};
@@ -32,8 +33,8 @@ impl Replica {
         is_downstream: bool,
     ) -> Vec<RerunEntry> {
         let graph = self.chains.graph();
-        let mut entries =
-            BTreeMap::from([(first, RerunEntry { task: first, needs: [].into(), is_chained: false })]);
+        let mut entries = BTreeMap::new();
+        entries.insert(first, RerunEntry { task: first, needs: [].into(), is_chained: false });
         let mut found = vec![first];
         while let Some(task) = found.pop().filter(|_| entries.len() <= RERUN_TASKS_MAX) {
             let members =
@@ -62,7 +63,7 @@ impl Replica {
                 entry.needs.extend(Some(task).filter(|_| next != first));
             }
         }
-        let listed = BTreeSet::from_iter(entries.keys().copied());
+        let listed: BTreeSet<_> = entries.keys().copied().collect_tree();
         for (task, entry) in entries.iter_mut().filter(|(task, _)| **task != first) {
             let predecessors = graph.after(tenant, *task).into_iter().flat_map(|after| &after.tasks);
             if entry.is_chained || self.by_date.is_join((tenant, *task)) {

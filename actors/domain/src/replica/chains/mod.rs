@@ -30,6 +30,7 @@ pub use workflows::{AttemptValues, WorkflowRun};
 use super::Replica;
 use crate::capability::Capability;
 use crate::codec::Since;
+use crate::collecting::CollectTree as _;
 use crate::event::{RunEvent, RunOrigin};
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::footprint::{Counted, Tally, account};
@@ -158,7 +159,7 @@ impl Chains {
             graph.link(task.tenant, task.id, task.predecessors());
         }
         let backfilled =
-            snapshot.runs.iter().filter_map(|(id, run)| Some((run.origin?.backfill()?, *id))).collect();
+            snapshot.runs.iter().filter_map(|(id, run)| Some((run.origin?.backfill()?, *id))).collect_tree();
         let ChainsSnapshot { mut runs, uncounted, due: steps, join_requesters } = snapshot;
         let mut due = DueSteps::default();
         steps.into_iter().for_each(|(key, step)| due.insert(key, step));

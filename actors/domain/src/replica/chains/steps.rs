@@ -7,6 +7,7 @@ use super::Chains;
 use super::due::StepKey;
 use crate::capability::Capability;
 use crate::codec::Since;
+use crate::collecting::CollectTree as _;
 use crate::command::{RecalledRun, RecalledStep, Reopening};
 use crate::counting::RunRole;
 use crate::event::{EndedStep, Event, ForcedStep, RunEvent, RunOrigin};
@@ -294,7 +295,7 @@ impl RetriedRun {
                 begun_by: run.begun_by,
                 round: run.round,
                 correlation_id: run.correlation_id.clone(),
-                ends: ends.collect(),
+                ends: ends.collect_tree(),
                 recalled: Vec::new(),
                 origin: run.origin,
             });
@@ -316,7 +317,7 @@ impl RetriedRun {
             begun_by: recalled.task,
             round: recalled.round,
             correlation_id: recalled.correlation_id.clone(),
-            ends: recalled.steps.iter().map(|step| (step.ended.task, Some(step.ended.status))).collect(),
+            ends: recalled.steps.iter().map(|step| (step.ended.task, Some(step.ended.status))).collect_tree(),
             recalled: recalled.steps.iter().map(to_ended_step).collect(),
         })
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::queue::Queue;
 use super::tenant_queue::TenantQueue;
+use crate::collecting::CollectTree as _;
 use crate::execution::state::Execution;
 use crate::identifier::TenantId;
 use crate::timestamp::{Span, Timestamp};
@@ -139,7 +140,7 @@ impl Queue {
         self.tenants
             .iter()
             .filter_map(|(tenant, tenant_queue)| Some((*tenant, tenant_queue.rate_limit?)))
-            .collect()
+            .collect_tree()
     }
 
     pub(super) fn restore_rate_limits(&mut self, rate_limits: BTreeMap<TenantId, StartRateLimit>) {

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::{EXTRACTED, Transfer};
+use crate::collecting::CollectTree as _;
 use crate::event::Event;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::planted::{self, Bug};
@@ -104,7 +105,7 @@ impl Replica {
         let state = self.extract(number);
         let on_nodes =
             state.executions.values().filter(|open| open.grant().is_some_and(|it| it.of_node().is_some()));
-        let mut attempts = on_nodes.map(|open| (open.id, DepartedAttempt::default())).collect();
+        let mut attempts = on_nodes.map(|open| (open.id, DepartedAttempt::default())).collect_tree();
         if planted::has(Bug::SourceKeepsFiring) {
             attempts = [].into();
         } else {

@@ -22,6 +22,7 @@ use super::snapshot_parts::{PartWriter, read_part};
 use super::{CLUSTER_TENANT, Replica};
 use crate::capability::Capability;
 use crate::codec::Since;
+use crate::collecting::CollectTree as _;
 use crate::event::Event;
 use crate::execution::state::{Execution, Grant};
 use crate::footprint::account;
@@ -265,7 +266,7 @@ impl Replica {
             (Place::Arrived(_) | Place::Here, _) => {
                 let awaited =
                     self.attempts_on_source(tenant).map(|open| (open.id, open.cancelling.is_some()));
-                ArrivalStatus::TakenOver(awaited.collect())
+                ArrivalStatus::TakenOver(awaited.collect_tree())
             }
             _ => ArrivalStatus::Superseded,
         }

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::collecting::SharedSort as _;
 use crate::execution::state::Execution;
 use crate::identifier::TenantId;
 use crate::record::ChainHead;
@@ -216,7 +217,7 @@ impl Replica {
         mut executions: Vec<Arc<Execution>>,
         transfer: Transfer,
     ) {
-        executions.sort_by_key(|open| open.turn);
+        executions.shared_sort_by_key(|open| open.turn);
         for open in executions.iter_mut().map(Arc::make_mut) {
             self.turns += 1;
             open.turn = self.turns;

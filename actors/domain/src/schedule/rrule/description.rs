@@ -6,6 +6,7 @@ use super::parts::{Frequency, Parts, Until, Weekday};
 use super::pattern::Pattern;
 use super::source::Source;
 use super::times::{TimesOfDay, bits};
+use crate::collecting::SharedSort as _;
 use crate::schedule::civil::DAY_SECONDS;
 use crate::schedule::description::{MONTHS, ORDINALS, TIMES_MAX, WEEKDAYS, joined};
 use crate::schedule::timezone;
@@ -70,7 +71,7 @@ fn days(filter: &DayFilter) -> Vec<String> {
     let mut conditions = Vec::new();
     if !filter.weekdays.is_empty() {
         let mut weekdays = filter.weekdays.clone();
-        weekdays.sort_by_key(|weekday| (weekday.day + 6) % 7);
+        weekdays.shared_sort_by_key(|weekday| (weekday.day + 6) % 7);
         let named = |weekday: &Weekday| match (weekday.ordinal, name(&WEEKDAYS, weekday.day)) {
             (0, day) => day.to_owned(),
             (number, day) => format!("the {} {day}", ordinal(number)),

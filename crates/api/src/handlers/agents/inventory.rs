@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use actix_web::HttpResponse;
 use escapement_actors::host_samples::HostSample;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_responses::List;
 use escapement_responses::agents::{Agent, AgentExtension};
 use escapement_service::Caller;
@@ -44,7 +45,7 @@ fn agent_response(call: &Call, caller: &Caller, view: AgentView) -> ExtendedAgen
     extension.drain_reason = terms.reason.map(|reason| reason.to_string());
 
     let problems = call.service.agent_service().problems(caller, &view.name);
-    let problems = problems.into_iter().map(|it| (it.kind.to_owned(), it.detail)).collect();
+    let problems = problems.into_iter().map(|it| (it.kind.to_owned(), it.detail)).collect_tree();
     ExtendedAgent { agent: Agent { problems, ..view.into() }, extension }
 }
 

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use actix_web::HttpResponse;
 use actix_web::web::Bytes;
+use escapement_actors::concurrency;
 use futures::stream;
 use tokio::sync::{mpsc, oneshot};
 
@@ -50,7 +51,7 @@ pub(crate) fn streamed(
         // The receiver is gone only if the node stops.
         let _ = done.send(write(&mut client));
     });
-    actix_web::rt::spawn(async move {
+    concurrency::spawn_local(async move {
         let outcome = match thread {
             Ok(_) => outcome.await,
             Err(error) => Ok(Err(error)),

@@ -10,7 +10,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
 use escapement_documents::tasks::written;
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_formats::json::escaped;
 use escapement_security::secrets_named;
 use serde_json::Value;
@@ -52,8 +52,8 @@ impl SettingsPlan {
     /// Compares the settings in the input with the tenant's. With `prunes`, all others are to be deleted.
     pub(crate) async fn new(input: &Definitions, prunes: bool, client: &Client) -> Result<Self, Failure> {
         let mut wanted: Vec<&Setting> = input.settings.iter().collect();
-        wanted.sort_by_key(|setting| setting.id.kind);
-        let mut kinds: BTreeSet<SettingKind> = wanted.iter().map(|setting| setting.id.kind).collect();
+        wanted.shared_sort_by_key(|setting| setting.id.kind);
+        let mut kinds: BTreeSet<SettingKind> = wanted.iter().map(|setting| setting.id.kind).collect_tree();
         kinds.extend(wanted.iter().flat_map(|setting| references(&setting.body)).map(|id| id.kind));
         let mut stored = BTreeMap::new();
         // Files from before there were grants do not list them, and must not revoke them.
@@ -62,7 +62,7 @@ impl SettingsPlan {
             let settings = kind.fetch(client, "apply only tasks, without --prune-settings").await?;
             stored.extend(settings.into_iter().map(|setting| (setting.id.clone(), setting)));
         }
-        let listed: BTreeSet<&SettingId> = wanted.iter().map(|setting| &setting.id).collect();
+        let listed: BTreeSet<&SettingId> = wanted.iter().map(|setting| &setting.id).collect_tree();
         let mut plan = Self::default();
         for setting in wanted {
             match compare(setting, stored.get(&setting.id)) {

@@ -17,6 +17,7 @@ use escapement_client::system;
 use escapement_client::table::{Table, visible};
 use escapement_documents::tasks::{RequestedState, TaskNames, definition_json, validate_without_cluster};
 use escapement_domain::change::{Saved, Subject};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Programs;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::{duration, json};
@@ -167,7 +168,7 @@ fn proposal(
     let successors = Successors::among(&input.tasks, &names, &stored, state.at);
     let tasks = input.tasks.iter().map(|it| proposed_task(it, state, &names, &successors).map(Some));
     let items: Vec<_> = settings.chain(tasks).collect::<Result<_, String>>().map_err(Failure::stopped)?;
-    let mut proposal: Proposal = items.into_iter().flatten().collect();
+    let mut proposal: Proposal = items.into_iter().flatten().collect_tree();
     for subject in state
         .values
         .keys()

@@ -17,6 +17,7 @@ use escapement_documents::tasks::{
     Lint, TaskNames, Warning, compile_without_cluster, date_errors, no_occurrence_error, predecessor_names,
     relative_time_error, unfit_calendars,
 };
+use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Hash;
 use escapement_domain::schedule::calendar::Calendar;
@@ -134,7 +135,7 @@ pub(crate) fn assumed_id(name: &str) -> TaskId {
 
 /// The other tasks that a task names, each with the id that stands in for it.
 fn assumed_names(task: json::Node<'_>) -> TaskNames {
-    predecessor_names(task).into_iter().map(|name| (name.clone(), vec![assumed_id(&name)])).collect()
+    predecessor_names(task).into_iter().map(|name| (name.clone(), vec![assumed_id(&name)])).collect_tree()
 }
 
 /// The errors and the warnings that `check` gives for the input of `apply`.
@@ -239,7 +240,7 @@ impl<'a> Valid<'a> {
                 self.tasks.push((manifest, task.definition));
             }
             Err(mut found) => {
-                found.sort_by_cached_key(|error| manifest.origin.start_of(&error.pointer));
+                found.shared_sort_by_cached_key(|error| manifest.origin.start_of(&error.pointer));
                 errors.extend(found.iter().map(|error| manifest.error(&error.pointer, &error.detail)))
             }
         }

@@ -9,6 +9,7 @@ use escapement_client::screen::Screen;
 use escapement_client::table::visible;
 use escapement_documents::files::{Origin, hint, split_pointer, text_about};
 use escapement_documents::tasks::{Warning, written_pointer};
+use escapement_domain::collecting::SharedSort as _;
 use escapement_formats::json;
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 use serde_json::{Value, json};
@@ -178,8 +179,9 @@ fn ordered(definition: &Value) -> Ordered<'_, OrderedField<'_>> {
         };
         fields.push((name.as_str(), field));
     }
-    fields
-        .sort_by_key(|(name, _)| LEADING_FIELDS.iter().position(|first| first == name).unwrap_or(usize::MAX));
+    fields.shared_sort_by_key(|(name, _)| {
+        LEADING_FIELDS.iter().position(|first| first == name).unwrap_or(usize::MAX)
+    });
     Ordered(fields)
 }
 

@@ -11,6 +11,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::problem::Subcode;
 use escapement_documents::files::{Origin, split_pointer};
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_formats::json::{self, ValidationError};
@@ -225,7 +226,7 @@ impl Setting {
             fields.entry("members").or_insert(json!([]));
         }
         if let Some(Value::Array(events)) = fields.get_mut("events") {
-            events.sort_by_key(ToString::to_string);
+            events.shared_sort_by_key(ToString::to_string);
         }
         fields
     }

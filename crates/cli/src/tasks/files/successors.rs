@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use escapement_documents::tasks::{
     TaskNames, complete_successor, definition_json, predecessor_names, validate_without_cluster, zone_of,
 };
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
@@ -48,7 +49,7 @@ impl Successors {
         let id_of =
             |name: &str| names.get(name).and_then(|ids| ids.first().copied()).unwrap_or(assumed_id(name));
         let mut known: BTreeMap<TaskId, Option<Definition>> =
-            manifests.iter().map(|manifest| (id_of(&manifest.name), None)).collect();
+            manifests.iter().map(|manifest| (id_of(&manifest.name), None)).collect_tree();
 
         // The caller reports a cycle, and the errors of each task by itself.
         for mut manifest in sort_by_dependency(manifests.to_vec()).unwrap_or_default() {
@@ -56,7 +57,7 @@ impl Successors {
             let text = manifest.task.to_string();
             let Ok(node) = json::parse(text.as_bytes()) else { continue };
             let named = predecessor_names(node).into_iter().map(|name| (name.clone(), vec![id_of(&name)]));
-            let Ok(task) = validate_without_cluster(node, &named.collect(), now) else { continue };
+            let Ok(task) = validate_without_cluster(node, &named.collect_tree(), now) else { continue };
 
             let mut definition = task.definition;
             let find = |id| known.get(&id).map_or_else(|| stored(id), Clone::clone);

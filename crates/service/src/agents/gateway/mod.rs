@@ -22,6 +22,7 @@ mod workspaces;
 use std::sync::{Arc, OnceLock};
 
 use escapement_actors::agent::{Cluster, SyncError};
+use escapement_actors::concurrency;
 use escapement_actors::output::CapturedOutput;
 use escapement_actors::ports::ArtifactStore;
 use escapement_domain::agent::protocol::{HostRequest, HostResponse, SyncRequest, SyncResponse};
@@ -85,13 +86,13 @@ impl AgentService<'_> {
         if self.gateway.dependencies.set(dependencies).is_err() {
             return;
         }
-        tokio::task::spawn_local(progress::record(self.gateway.clone(), self.deps.machine.clone(), output));
+        concurrency::spawn_local(progress::record(self.gateway.clone(), self.deps.machine.clone(), output));
         let (gateway, leader) = (self.gateway.clone(), self.deps.leader.clone());
-        tokio::task::spawn_local(async move { gateway.batcher.run(&*leader).await });
+        concurrency::spawn_local(async move { gateway.batcher.run(&*leader).await });
         let (gateway, machine) = (self.gateway.clone(), self.deps.machine.clone());
         let clock = self.deps.clock.clone();
         let ((), mut entries) = machine.subscribe(|_, _| ());
-        tokio::task::spawn_local(async move {
+        concurrency::spawn_local(async move {
             while let Some(applied) = entries.recv().await {
                 if let Some(record) = applied.records.last() {
                     gateway.time.compare(&*clock, record.header.at);

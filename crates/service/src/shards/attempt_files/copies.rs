@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_actors::concurrency::join_few;
 use escapement_actors::ports::ArtifactKey;
 use escapement_domain::identifier::{ExecutionId, NodeId};
 use escapement_domain::record::Hash;
 use escapement_domain::timestamp::Span;
-use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{OutputOrigin, total_bytes, uploads_output};
@@ -90,7 +90,7 @@ impl<'a> CopyCheck<'a> {
     pub(super) async fn start(service: ShardService<'a>, retention: FileRetention) -> Self {
         let outputs = &service.deps.outputs;
         let probe = async |node| outputs.extents(node, Vec::new(), false).await.map(|_| node);
-        let nodes = join_all(outputs.nodes().into_iter().map(probe)).await.into_iter().flatten().collect();
+        let nodes = join_few(outputs.nodes().into_iter().map(probe)).await.into_iter().flatten().collect();
         let artifact_retention = service.execution_service().artifact_retention(retention.artifacts);
         Self { service, retention, artifact_retention, nodes, leaving: None, damaged: None, copied: 0 }
     }
@@ -211,7 +211,7 @@ impl<'a> CopyCheck<'a> {
                 .ok_or_else(|| format!("node {node} does not respond"))
         };
         let extents =
-            join_all(self.nodes.iter().map(ask)).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+            join_few(self.nodes.iter().map(ask)).await.into_iter().collect::<Result<Vec<_>, _>>()?;
 
         let mut single = Vec::new();
         for (position, file) in files.iter().enumerate() {

@@ -9,6 +9,7 @@ use escapement_actors::output::OutputPosition;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::record::Record;
@@ -252,7 +253,7 @@ impl<'a> FileSender<'a> {
         }
         // Nodes that are down come last, because the others may have everything.
         let mut members = self.members.clone();
-        members.sort_by_key(|node| self.progress.outages.contains_key(&(*node, FileKind::Output)));
+        members.shared_sort_by_key(|node| self.progress.outages.contains_key(&(*node, FileKind::Output)));
         for node in members {
             copied = self.send_output(node, OutputOrigin::Copied, &copied).await?;
         }

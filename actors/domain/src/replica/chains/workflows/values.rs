@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::run::{StepState, WorkflowRun};
 use crate::capability::Capability;
+use crate::collecting::CollectTree as _;
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::expression::Expression;
 use crate::identifier::{TaskId, TenantId};
@@ -47,7 +48,7 @@ impl Replica {
             !planned.unchecked_parameters.contains(*name)
                 || ParameterKind::of(parameter) != ParameterKind::Plain
         });
-        let parameters = checked.map(|(name, parameter)| (name.clone(), parameter.clone())).collect();
+        let parameters = checked.map(|(name, parameter)| (name.clone(), parameter.clone())).collect_tree();
         Some(AttemptValues { document, parameters })
     }
 

@@ -14,6 +14,7 @@ use super::moves::{ended_without_worker, position};
 use super::run::WorkflowRun;
 use crate::by_date::{AwaitedDate, DateNeed};
 use crate::codec::Since;
+use crate::collecting::CollectTree as _;
 use crate::day::Day;
 use crate::deadline::Deadline;
 use crate::event::{Event, GiveUpCause};
@@ -240,8 +241,8 @@ impl Workflows {
         self.change(run, |run| {
             let Some(waits) = &mut run.waits else { return };
             waits.date = Some(date);
-            waits.times = times.iter().copied().collect();
-            waits.awaited = awaited.iter().copied().collect();
+            waits.times = times.iter().copied().collect_tree();
+            waits.awaited = awaited.iter().copied().collect_tree();
         });
     }
 
@@ -377,7 +378,7 @@ impl ApplyContext<'_> {
         let date = run.date().map(|date| ("business_date".to_owned(), Json::Text(date.to_string())));
         if let Json::Object(fields) = values {
             fields.insert("parameters".into(), Json::parse(parameters).unwrap_or_else(Json::null));
-            fields.insert("run".into(), Json::Object(date.into_iter().collect()));
+            fields.insert("run".into(), Json::Object(date.into_iter().collect_tree()));
         }
         let compared = Expression::compared_bytes(&[expression], values);
         self.charge(
