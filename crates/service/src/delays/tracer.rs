@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::extension::BindingExtension;
@@ -50,7 +51,11 @@ fn critical_path(
     now: Timestamp,
 ) -> Vec<Arc<ExecutionRow>> {
     let end = |row: &ExecutionRow| row.finished_at.unwrap_or(now);
-    rows.sort_by_key(|row| (std::cmp::Reverse(end(row)), row.fired_at));
+    // The order of their ids would choose another of two equally long steps in each run.
+    rows.shared_sort_by(|a, b| {
+        let by_time = (end(b), a.fired_at).cmp(&(end(a), b.fired_at));
+        by_time.then_with(|| step_label(a).cmp(&step_label(b)))
+    });
     rows.retain(|row| {
         match row.fired_at.filter(|start| (from..end(row)).contains(start) && end(row) <= until) {
             Some(start) => {
