@@ -8,6 +8,7 @@ use std::time::Duration;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::response::WithJson;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::task::definition::Definition;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, LogLine, Status};
@@ -58,30 +59,46 @@ impl StepLogs<'_> {
         let printer = &RefCell::new(printer);
         let follow = |step: Execution| async move {
             let show = |piece: WithJson<LogLine>| printer.borrow_mut().show(piece, Some(&step));
-            ExecutionOutput { execution: &step.id, attempt: None }.follow(client, show).await
+            ExecutionOutput { execution: &step.id, attempt: None }.follow(client, show).await?;
+            Ok::<_, Failure>(step.id.clone())
         };
         let mut seen = BTreeSet::new();
+        let mut followed = BTreeSet::new();
         let mut streams = FuturesUnordered::new();
         loop {
             // The run is read first: if it has ended, the list after it is complete.
             let run: Execution = client.fetch(&Request::get(["api", "executions", self.run])).await?;
-            for step in self.started(client).await?.into_iter().filter(|step| seen.insert(step.id.clone())) {
+            for step in self.started(client).await? {
+                // The output of a step that has ended precedes that of the steps that need it.
+                while !is_open(&step)
+                    && followed.contains(&step.id)
+                    && let Some(ended) = streams.next().await
+                {
+                    followed.remove(&ended?);
+                }
+                if !seen.insert(step.id.clone()) {
+                    continue;
+                }
                 if !is_open(&step) {
-                    // Its output precedes that of the steps that need it.
                     let show = |piece| printer.borrow_mut().show(piece, Some(&step));
                     ExecutionOutput { execution: &step.id, attempt: None }.read(client, show).await?;
                     continue;
                 }
-                if streams.len() >= STREAMS_MAX {
-                    streams.next().await.transpose()?;
+                if streams.len() >= STREAMS_MAX
+                    && let Some(ended) = streams.next().await
+                {
+                    followed.remove(&ended?);
                 }
+                followed.insert(step.id.clone());
                 streams.push(follow(step));
             }
             let has_ended = !is_open(&run) || self.round.is_some_and(|round| round.get() < run.attempt);
             let mut pause = Box::pin(tokio::time::sleep(POLL_INTERVAL));
             loop {
                 tokio::select! {
-                    Some(ended) = streams.next() => ended?,
+                    Some(ended) = streams.next() => {
+                        followed.remove(&ended?);
+                    }
                     () = &mut pause, if !has_ended => break,
                     else => return if seen.is_empty() { self.explain_host(client).await } else { Ok(()) },
                 }
@@ -109,7 +126,7 @@ impl StepLogs<'_> {
                 break;
             }
         }
-        steps.sort_by_cached_key(|step| (step.log_index, label(step)));
+        steps.shared_sort_by_cached_key(|step| (step.log_index, label(step)));
         let mut all = Vec::new();
         for step in steps {
             match &step.called_execution_id {
