@@ -60,6 +60,17 @@ fn a_tenant_over_its_storage_quota_cannot_create_tasks_but_existing_ones_run() {
             && refused.body.contains("quota_reached")
     });
     await_status(&api, &run(&api, &task), "succeeded");
+
+    // The refusal is logged under its key, so a repeated request gets it even without the quota.
+    let body = noop("keyed", &manual()).to_string();
+    let create =
+        || api.send("POST", "/api/scheduled-tasks/", &[("Idempotency-Key", "k")], Some(&body)).expect(422);
+    let first = create();
+    assert_eq!(first["code"], "quota_reached");
+    assert_eq!(first["errors"], json!([{ "pointer": "", "detail": first["detail"] }]));
+    run_cli(&api, &["quota", "put", "acme", "--stored-bytes", "1GB"], None).expect(0);
+    let repeated = create();
+    assert_eq!((&repeated["code"], &repeated["errors"]), (&first["code"], &first["errors"]));
 }
 
 #[test]

@@ -19,7 +19,6 @@ use escapement_security::grants::TASK_PERMISSIONS;
 use escapement_security::{Permission, TokenError};
 use escapement_service::ServiceError;
 use escapement_service::cluster::service::ClusterError;
-use escapement_service::error::is_storage_quota;
 use escapement_service::read_models::HistoryError;
 use escapement_service::workflows::approvals::ApprovalError;
 use serde::Serialize;
@@ -131,18 +130,13 @@ impl Problem {
         Self { errors: field_errors.into_iter().map(FieldError::from).collect(), ..problem }
     }
 
-    /// Well-formed JSON that fails validation, or that the storage quota refuses.
+    /// Well-formed JSON that fails validation.
     pub fn invalid(field_errors: Vec<ValidationError>) -> Self {
         let detail = match field_errors.as_slice() {
             [only] => only.detail.clone(),
             many => format!("{} fields are invalid", many.len()),
         };
-        let (code, title) = if is_storage_quota(&detail) {
-            ("quota_reached", "Quota reached")
-        } else {
-            ("invalid", "Invalid content")
-        };
-        let problem = Self::new(StatusCode::UNPROCESSABLE_ENTITY, code, title, detail);
+        let problem = Self::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid", "Invalid content", detail);
         Self { errors: field_errors.into_iter().map(FieldError::from).collect(), ..problem }
     }
 
@@ -387,6 +381,13 @@ impl From<ServiceError> for Problem {
                 ..Self::new(StatusCode::BAD_GATEWAY, "not_taken", "Delivery failed", error.to_string())
             },
             ServiceError::Invalid { faults: field_errors } => Self::invalid(field_errors),
+            ServiceError::StorageQuota { .. } => Self::new(
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "quota_reached",
+                "Quota reached",
+                error.to_string(),
+            )
+            .at_pointer(""),
             ServiceError::ForceRequired { ref losses } => Self {
                 errors: losses.iter().cloned().map(FieldError::from).collect(),
                 ..Self::new(

@@ -8,6 +8,7 @@ use actix_web::{FromRequest as _, HttpMessage as _, HttpRequest};
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_documents::tasks::{host_terms, is_required_parameter, typed_value};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::json::Json;
 use escapement_domain::task::parameter_kinds::ParameterKind;
@@ -313,12 +314,13 @@ pub(crate) async fn start(visitor: Visitor, request: HttpRequest, payload: Paylo
     for ChosenFile { input, name, content } in files {
         let Some(parameter) = input.strip_prefix(INPUT_PREFIX) else { continue };
         match content {
-            Err(ServiceError::Invalid { faults }) => {
+            Err(error) => {
+                let faults = error.into_faults()?;
                 let pointer = format!("/parameters/{parameter}");
                 errors
                     .extend(faults.into_iter().map(|it| ValidationError { pointer: pointer.clone(), ..it }));
             }
-            content => accepted.push((parameter.to_owned(), name, content?)),
+            Ok(content) => accepted.push((parameter.to_owned(), name, content)),
         }
     }
     if !errors.is_empty() {
@@ -339,8 +341,7 @@ pub(crate) async fn start(visitor: Visitor, request: HttpRequest, payload: Paylo
     let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
     match service.run_task_with(&visitor.caller, task.id, Some(node)).await {
         Ok(execution) => Ok(see_other(&format!("/executions/{}", execution.id))),
-        Err(ServiceError::Invalid { faults }) => page(&visitor, task, &entered, faults).await,
-        Err(error) => Err(error.into()),
+        Err(error) => page(&visitor, task, &entered, error.into_faults()?).await,
     }
 }
 
@@ -359,7 +360,7 @@ pub(crate) fn entered_values(
         let is_given = initial.as_ref() != Some(&text) && (!text.is_empty() || is_cleared);
         is_given.then(|| (name.to_owned(), Json::Plain(typed_value(&schema, &text))))
     });
-    values.collect()
+    values.collect_tree()
 }
 
 fn request_body(task: &TaskView, entered: &Entries, uploads: Vec<(String, Json)>) -> String {

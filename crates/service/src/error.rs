@@ -16,15 +16,9 @@ use crate::read_models::HistoryError;
 use crate::rejection_wording::reworded;
 use crate::workflows::approvals::ApprovalError;
 
-/// The start of the refusal by `stored_bytes`. A node decides that outside the state machine, so it is logged under its
-/// idempotency key as a validation error, which has only a text.
+/// The start of the text of [`ServiceError::StorageQuota`]. It is stored: the log keeps a refusal under its idempotency
+/// key only as a text, from which a repeated request gets the error back.
 const QUOTA_REACHED: &str = "the tenant's quota is reached: ";
-
-/// Whether the text of a validation error is the refusal by the quota `stored_bytes`.
-#[must_use]
-pub fn is_storage_quota(detail: &str) -> bool {
-    detail.starts_with(QUOTA_REACHED)
-}
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
@@ -104,6 +98,12 @@ pub enum ServiceError {
     Invalid {
         /// All validation errors, at least one.
         faults: Vec<ValidationError>,
+    },
+    /// The tenant's quota `stored_bytes` has no space for the request. Do not retry until that has changed.
+    #[error("{QUOTA_REACHED}{usage}")]
+    StorageQuota {
+        /// What uses the space.
+        usage: String,
     },
     /// The changes would drop timers or jobs, or one of their values. Wait for those, or force the changes.
     #[error("the changes would drop pending timers, unfinished jobs, or values that these have")]
@@ -198,9 +198,18 @@ impl ServiceError {
         Self::Broken { detail: detail.into() }
     }
 
-    /// Creates the refusal by the quota `stored_bytes`.
-    pub(crate) fn storage_quota(usage: &str) -> Self {
-        Self::unschedulable("", &format!("{QUOTA_REACHED}{usage}"))
+    /// The errors that a form or a response lists for this error, if it is a refusal of the request's content.
+    ///
+    /// # Errors
+    /// Any other error, unchanged.
+    pub fn into_faults(self) -> Result<Vec<ValidationError>, Self> {
+        match self {
+            Self::Invalid { faults } => Ok(faults),
+            Self::StorageQuota { .. } => {
+                Ok(vec![ValidationError { pointer: String::new(), detail: self.to_string() }])
+            }
+            other => Err(other),
+        }
     }
 
     fn unschedulable(pointer: &str, detail: &str) -> Self {
@@ -230,6 +239,11 @@ impl From<Rejection> for ServiceError {
             Rejection::NoSuchExecution => Self::NoSuchExecution,
             Rejection::NoSuchCalendar { name } => Self::NoSuchCalendar { name },
             Rejection::Overdue { .. } => Self::Busy,
+            Rejection::Unschedulable { ref detail, .. }
+                if let Some(usage) = detail.strip_prefix(QUOTA_REACHED) =>
+            {
+                Self::StorageQuota { usage: usage.to_owned() }
+            }
             Rejection::Unschedulable { ref pointer, .. } => {
                 Self::unschedulable(pointer, &rejection.to_string())
             }
@@ -255,6 +269,15 @@ impl From<SubmitError> for ServiceError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stored_refusal_by_the_storage_quota_gets_its_type_back() {
+        let stored = "the tenant's quota is reached: its events use 2 of 1 bytes (stored_bytes)";
+        let error =
+            ServiceError::from(Rejection::Unschedulable { pointer: "".into(), detail: stored.into() });
+        assert!(matches!(error, ServiceError::StorageQuota { .. }), "{error:?}");
+        assert_eq!(error.to_string(), stored);
+    }
 
     #[test]
     fn validation_errors_are_counted_in_singular_and_plural() {

@@ -31,7 +31,7 @@ impl Service {
             Err(refused) => Err(refused),
         };
         match committed {
-            Err(ServiceError::Invalid { faults: errors }) => self.refuse(caller, errors).await,
+            Err(error) => self.log_refusal(caller, error).await,
             committed => committed,
         }
     }
@@ -44,15 +44,24 @@ impl Service {
         caller: &Caller,
         errors: Vec<ValidationError>,
     ) -> Result<Committed, ServiceError> {
-        let (Some(key), Some(first)) = (&caller.idempotency, errors.first()) else {
-            return Err(ServiceError::Invalid { faults: errors });
+        self.log_refusal(caller, ServiceError::Invalid { faults: errors }).await
+    }
+
+    /// As [`Service::refuse`], also for the storage quota. Any other error is returned as it is.
+    async fn log_refusal(&self, caller: &Caller, error: ServiceError) -> Result<Committed, ServiceError> {
+        let Some(key) = &caller.idempotency else { return Err(error) };
+        let (pointer, detail) = match &error {
+            ServiceError::Invalid { faults } if let Some(first) = faults.first() => {
+                (first.pointer.as_str().into(), first.detail.as_str().into())
+            }
+            ServiceError::StorageQuota { .. } => ("".into(), error.to_string().into()),
+            _ => return Err(error),
         };
-        let pointer = first.pointer.as_str().into();
-        let detail = first.detail.as_str().into();
+
         let refusal = Intent::Shared(Request::Refuse { pointer, detail });
         match self.execute_with_key(caller, Some(key.clone()), refusal).await {
             // The log only has the first error, so return all of them from here.
-            Err(ServiceError::Invalid { .. }) => Err(ServiceError::Invalid { faults: errors }),
+            Err(ServiceError::Invalid { .. } | ServiceError::StorageQuota { .. }) => Err(error),
             earlier => earlier,
         }
     }

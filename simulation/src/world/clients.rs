@@ -517,6 +517,7 @@ fn created(outcomes: Vec<BulkOutcome>) -> Result<ClientResponse, ServiceError> {
 fn outcome_of_error(error: ServiceError) -> OperationOutcome {
     match error {
         ServiceError::Invalid { .. }
+        | ServiceError::StorageQuota { .. }
         | ServiceError::Unprepared { .. }
         | ServiceError::ForceRequired { .. }
         | ServiceError::KeyOwnsTasks { .. }

@@ -9,6 +9,7 @@ use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_documents::tasks::{is_required_parameter, typed_value};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::json::Json;
 use escapement_domain::response::Rejection;
 use escapement_domain::task::parameters::Parameter;
@@ -187,7 +188,7 @@ fn request_body(task: &TaskView, entered: &TimerEntries, pending: Option<&Timer>
         Some((name.clone(), Json::Plain(value)))
     });
     let max_delay = Value::from(Some(field("max_delay")).filter(|text| !text.is_empty()));
-    let values = Json::Object(values.collect());
+    let values = Json::Object(values.collect_tree());
     format!(r#"{{"{name}":{},"max_delay":{max_delay},"parameters":{values}}}"#, Value::from(due))
 }
 
@@ -215,12 +216,11 @@ pub(crate) async fn set(visitor: Visitor, form: Form<TimerEntries>) -> Page {
     };
     match done {
         Ok(done) => Ok(see_other(&format!("/tasks/{}/timers?key={}&done={done}", task.id, encoded(key)))),
-        Err(ServiceError::Invalid { faults }) => page(&visitor, &task, &form, faults),
         Err(ServiceError::Rejected(Rejection::Timer(TimerRejection::NotPending { .. }, _))) => {
             let current = service.timer(&visitor.caller, task.id, key).await?;
             outdated_page(&visitor, &task, form.0.clone(), current.as_ref())
         }
-        Err(error) => Err(error.into()),
+        Err(error) => page(&visitor, &task, &form, error.into_faults()?),
     }
 }
 

@@ -136,6 +136,8 @@ impl<'a> LimitService<'a> {
         if used < most {
             return Ok(());
         }
-        Err(ServiceError::storage_quota(&format!("its events use {used} of {most} bytes (stored_bytes)")))
+        Err(ServiceError::StorageQuota {
+            usage: format!("its events use {used} of {most} bytes (stored_bytes)"),
+        })
     }
 }

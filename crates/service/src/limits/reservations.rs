@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::task::parameter_kinds::Upload;
 use futures::future::BoxFuture;
@@ -87,10 +88,11 @@ impl ReservedSpace {
     /// The error for a file that needs more than the quota has left.
     pub(crate) fn refusal(&self) -> ServiceError {
         let Usage { quota, events, files, reserved } = self.usage;
-        ServiceError::storage_quota(&format!(
+        let usage = format!(
             "the file does not fit into {quota} bytes (stored_bytes), of which events use \
              {events}, uploaded files {files}, and uploads in progress {reserved}"
-        ))
+        );
+        ServiceError::StorageQuota { usage }
     }
 
     fn announce(&self) {
@@ -165,7 +167,10 @@ impl<'a> LimitService<'a> {
         let keys = store.uploads(tenant).await;
         let keys =
             keys.map_err(|error| ServiceError::internal(format!("cannot list the uploads: {error}")))?;
-        Ok(keys.iter().filter_map(|key| Some((key.execution, Upload::bytes_of_token(key.token)?))).collect())
+        Ok(keys
+            .iter()
+            .filter_map(|key| Some((key.execution, Upload::bytes_of_token(key.token)?)))
+            .collect_tree())
     }
 
     /// Reserves space for an upload, or refuses it if the tenant's quota has none.

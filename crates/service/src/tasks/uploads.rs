@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_actors::concurrency::join_few;
 use escapement_actors::ports::{ArtifactKey, ArtifactWriter};
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
@@ -15,7 +16,6 @@ use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::ValidationError;
-use futures::future::join_all;
 use sha2::{Digest as _, Sha256};
 
 use super::TaskService;
@@ -105,7 +105,8 @@ impl IncomingFile {
     /// Appends content.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`] if the file outgrows its limit or the quota, and [`ServiceError::Unprepared`] if the disk fails.
+    /// [`ServiceError::Invalid`] if the file outgrows its limit, [`ServiceError::StorageQuota`] if it outgrows the
+    /// quota, and [`ServiceError::Unprepared`] if the disk fails.
     #[boxed]
     pub async fn write(&mut self, content: &[u8]) -> Result<(), ServiceError> {
         self.bytes += content.len() as u64;
@@ -129,7 +130,8 @@ impl<'a> TaskService<'a> {
     /// Reserves the quota for a file that a start of this task can later give to a parameter.
     ///
     /// # Errors
-    /// [`ServiceError::Invalid`] if the task takes no file, or the file is too large or does not fit into the quota.
+    /// [`ServiceError::Invalid`] if the task takes no file, or the file is too large, and
+    /// [`ServiceError::StorageQuota`] if it does not fit into the quota.
     #[doc(hidden)]
     #[boxed('a)]
     pub async fn begin_upload(
@@ -202,7 +204,7 @@ impl<'a> TaskService<'a> {
         };
 
         let others = members.iter().copied().filter(|node| !holders.contains(node));
-        let failures = Vec::from_iter(join_all(others.map(fetch)).await.into_iter().filter_map(Result::err));
+        let failures = Vec::from_iter(join_few(others.map(fetch)).await.into_iter().filter_map(Result::err));
         if failures.is_empty() || 2 * failures.len() < members.len() {
             return Ok(());
         }
@@ -244,7 +246,7 @@ impl<'a> TaskService<'a> {
                 let mut holders = Vec::new();
                 let members = self.deps.outputs.nodes();
                 let file = StoredFile::Artifacts(key, upload.bytes);
-                let found = join_all(members.iter().map(|node| self.has_file(*node, file))).await;
+                let found = join_few(members.iter().map(|node| self.has_file(*node, file))).await;
                 holders
                     .extend(members.iter().zip(found).filter(|(_, has_it)| *has_it).map(|(node, _)| *node));
 
