@@ -3,7 +3,7 @@ FROM rust:1.95-slim-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
-RUN cargo build --profile dist --features s3,otlp,oidc --locked --bin escapement && strip target/dist/escapement
+RUN cargo build --profile dist --features otlp,oidc --locked --bin escapement && strip target/dist/escapement
 
 FROM debian:bookworm-slim
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates curl tzdata \

@@ -146,6 +146,11 @@ fn no_layer_depends_on_what_it_must_not_contain() {
     check_absent("escapement-responses", &["escapement-node", "actix-web"]);
     check_absent("escapement-executor", &["escapement-store", "sled"]);
     check_absent("escapement-documents", &["escapement-store", "sled"]);
+    check_absent("escapement-steps", &["escapement-domain", "escapement-formats"]);
+    assert_eq!(Vec::from_iter(dependents("escapement-steps")), ["escapement"], "only the binary runs a step");
+    let mut own = Vec::from_iter(dependencies("escapement-smtp"));
+    own.retain(|package| package.starts_with("escapement"));
+    assert_no_violations(&own, "escapement-smtp must not depend on");
     check_absent("escapement", &["escapement-simulator", "escapement-cost", "escapement-allocations"]);
 }
 

@@ -4,13 +4,14 @@ tasks:
 - name: prices
   trigger: {type: cron, expression: "0 22 * * *", timezone: Europe/Berlin}
   directory: "{{vars.folder}}"
-  env: {FILE: "prices-{{run.business_date}}.txt"}
   steps:
   - name: delivered
-    script: test -s "$FILE"
+    uses: copy
+    with:
+      from: prices-{{run.business_date}}.txt
+      to: loaded-prices-{{run.business_date}}.txt
+      stable_for: "{{vars.pause}}"
     poll: {every: "{{vars.pause}}", within: 6h}
-  - name: load
-    script: cp "$FILE" "loaded-$FILE"
 - name: orders
   description: Runs after midnight, for the day before
   trigger: {type: cron, expression: "30 1 * * *", timezone: Europe/Berlin, day_starts_at: "07:00"}

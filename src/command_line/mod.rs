@@ -164,6 +164,9 @@ pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     if arguments.peek().is_some_and(|first| first == escapement_executor::LAUNCH_PROCESS) {
         return escapement_executor::launch_process(arguments.skip(1));
     }
+    if arguments.peek().is_some_and(|first| first == escapement_executor::RUN_STEP) {
+        return escapement_steps::run(&arguments.nth(1).unwrap_or_default().to_string_lossy());
+    }
     if arguments.peek().is_some_and(|first| first == escapement_agent::SUPERVISE_ATTEMPT) {
         return escapement_agent::supervise_attempt();
     }

@@ -9,13 +9,13 @@ use escapement_formats::json::{shown, suggestion};
 const EXAMPLES: &str = "\
 Examples:
   escapement steps
-  escapement steps sql > steps/sql.yaml";
+  escapement steps ssh > steps/ssh.yaml";
 
 /// List the standard steps that a task can use, or print the file of one
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(super) struct StepsCommand {
-    /// The step to print, with its inputs and its script
+    /// The step to print, with its inputs and any script
     name: Option<String>,
 }
 

@@ -99,7 +99,6 @@ mod roles;
 mod rollouts;
 mod routine_operations;
 mod runbooks;
-#[cfg(feature = "s3")]
 mod s3_archive;
 mod sandbox;
 mod schedules;

@@ -74,13 +74,15 @@ def web_server(*statuses: int) -> Iterator[tuple[str, list[Request]]]:
 
 
 @contextlib.contextmanager
-def ssh_server(home: Path) -> Iterator[str]:
+def ssh_server(home: Path, settings: str = "", password_hash: str = "x") -> Iterator[str]:
     """Yields the address of an unprivileged sshd, whose user `deploy` exists only in nss_wrapper's files."""
     user = os.getuid() or NOBODY
-    (home / "passwd").write_text(f"deploy:x:{user}:{user}::{home}:/bin/sh\n")
+    (home / "passwd").write_text(f"deploy:{password_hash}:{user}:{user}::{home}:/bin/sh\n")
     (home / "group").write_text(f"deploy:x:{user}:\n")
     address = free_address()
-    (home / "config").write_text(f"ListenAddress {address}\nHostKey {home}/host\nAuthorizedKeysFile {home}/user.pub\n"
+    # The first value of a setting counts.
+    (home / "config").write_text(f"{settings}\n"
+                                 f"ListenAddress {address}\nHostKey {home}/host\nAuthorizedKeysFile {home}/user.pub\n"
                                  "AuthenticationMethods publickey\nStrictModes no\nPidFile none\nLogLevel FATAL\n")
 
     # That user may be unable to enter the build directory. Newer versions of sshd have helper programs.

@@ -51,6 +51,10 @@ pub(crate) use stable_path::StablePath;
 
 /// The hidden subcommand.
 pub const LAUNCH_PROCESS: &str = "launch-process";
+/// The hidden subcommand that runs the built-in step whose name follows.
+pub const RUN_STEP: &str = "run-step";
+/// This executable, even if its file was replaced, or is in a directory that the program's user cannot enter.
+pub(crate) const SELF_EXE: &str = "/proc/self/exe";
 /// The exit status of a starter that could not execute the program.
 const EXIT_NOT_STARTED: i32 = 127;
 
@@ -58,6 +62,8 @@ const EXIT_NOT_STARTED: i32 = 127;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Launch {
     pub(crate) program: String,
+    /// Whether the program is [`SELF_EXE`], for a built-in step.
+    pub(crate) is_built_in_step: bool,
     pub(crate) args: Vec<String>,
     pub(crate) env: BTreeMap<String, String>,
     pub(crate) stdin: Option<String>,

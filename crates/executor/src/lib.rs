@@ -71,7 +71,7 @@ pub use files::{AttemptFiles, FileContent};
 pub use http::{HttpExecutor, Route};
 #[doc(hidden)]
 pub use input_retry::retry_input;
-pub use launcher::{LAUNCH_PROCESS, launch_process};
+pub use launcher::{LAUNCH_PROCESS, RUN_STEP, launch_process};
 pub use lease_token::LeaseToken;
 pub use parameters::{check_values, is_quick_to_check, with_checked_values};
 pub use process::{ArtifactExchange, InputArtifact, LauncherCommand, ProcessExecutor, run_of_workspace};

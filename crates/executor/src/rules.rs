@@ -3,6 +3,7 @@
 use escapement_actors::output::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
 use escapement_domain::command::Programs;
 use escapement_domain::task::action::ProcessLimits;
+use escapement_domain::task::script::{Script, may_be_program};
 use escapement_formats::json::shown;
 use serde::{Deserialize, Serialize};
 
@@ -107,6 +108,19 @@ impl ProcessPolicy {
     pub(crate) fn allows_shell(&self) -> bool {
         let Self::Listed(listed) = self else { return true };
         listed.iter().any(|path| path.rsplit_once('/').is_some_and(|(_, name)| SHELLS.contains(&name)))
+    }
+
+    /// Built-in steps read and write files and use the network, so a list of harmless programs does not allow them.
+    pub(crate) fn check_built_in_steps(&self) -> Result<(), String> {
+        let program = Script::BUILT_IN_PROGRAM;
+        match self {
+            Self::Listed(listed) if !listed.iter().any(|entry| may_be_program(entry, program)) => {
+                Err(format!(
+                    "a built-in step runs only if `execution.process_allow` of this host lists {program}"
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Checks whether a program may run on this node.

@@ -251,7 +251,13 @@ impl ProcessAction {
     #[must_use]
     pub fn started_program(&self) -> &str {
         let is_looked_up = !self.extension.path.is_empty() && !self.program.starts_with('/');
-        if is_looked_up { "bash" } else { &self.program }
+        if is_looked_up && !self.is_built_in_step() { "bash" } else { &self.program }
+    }
+
+    /// Whether it is a built-in step.
+    #[must_use]
+    pub fn is_built_in_step(&self) -> bool {
+        self.extension.script.as_ref().is_some_and(super::script::Script::is_built_in)
     }
 
     /// A program without arguments, variables or input.

@@ -5,11 +5,13 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::codec::Since;
+
 /// A script. It is never a template: values reach it as variables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Script {
-    /// Its text.
+    /// Its text, or the name of a built-in step.
     pub text: String,
     /// What has chosen the interpreter.
     pub interpreter: InterpreterSource,
@@ -25,12 +27,17 @@ pub enum InterpreterSource {
     Shebang,
     /// The field `interpreter`.
     Field,
+    /// `uses` names a built-in step, which the host's own binary runs.
+    BuiltIn(Since<26>),
 }
 
 impl Script {
     /// The program and the arguments that a definition stores for the default interpreter. A host adds the options that
     /// stop at a failure. Definitions of earlier releases have no `-u`.
     pub const DEFAULT_INTERPRETER: [&'static str; 2] = ["bash", "-u"];
+    /// The program that a definition stores for a built-in step. A host must allow one of the two. No interpreter can have
+    /// this name, because of its spaces.
+    pub const BUILT_IN_PROGRAM: &'static str = "bash or escapement";
     /// The variables with the parameters begin with this.
     pub const PARAMETER_PREFIX: &'static str = "PARAM_";
     /// The variables with the axes of a matrix begin with this.
@@ -40,6 +47,12 @@ impl Script {
     #[must_use]
     pub fn new(text: impl Into<String>, interpreter: InterpreterSource) -> Self {
         Self { text: text.into(), interpreter }
+    }
+
+    /// Whether it is a built-in step.
+    #[must_use]
+    pub fn is_built_in(&self) -> bool {
+        matches!(self.interpreter, InterpreterSource::BuiltIn(_))
     }
 
     /// The variable in which a script gets a parameter or an axis.
@@ -52,5 +65,9 @@ impl Script {
 /// Whether an entry of an allow list may be a program. The interpreter of a script can be a name without a directory.
 #[must_use]
 pub fn may_be_program(listed: &str, program: &str) -> bool {
-    listed == program || listed.rsplit_once('/').is_some_and(|(_, name)| name == program)
+    let is_named = |name: &str| match program {
+        Script::BUILT_IN_PROGRAM => name == "bash" || name == "escapement",
+        _ => name == program,
+    };
+    listed == program || listed.rsplit_once('/').is_some_and(|(_, name)| is_named(name))
 }

@@ -22,12 +22,19 @@ pub const WORKSPACE: &str = "/workspace";
 pub const INPUT_PREFIX: &str = "INPUT_";
 /// In the variable of one value of a list or a map, it stands between the input and the key.
 pub const INPUT_KEY_SEPARATOR: &str = "__";
+/// The variable that lists those variables of a built-in step whose value is JSON. All others have text.
+pub const JSON_INPUTS: &str = "ESCAPEMENT_JSON_INPUTS";
 
 /// The inputs that a standard step declares credentials. They are not stored, so they also apply to the copies of that step
 /// which earlier releases have saved.
 #[must_use]
 pub fn standard_credentials(uses: &str) -> &'static [&'static str] {
-    if uses == "ssh" { &["key"] } else { &[] }
+    match uses {
+        "copy" => &["key", "password", "secret_access_key"],
+        "sql" => &["password"],
+        "ssh" => &["key"],
+        _ => &[],
+    }
 }
 
 /// How a text is searched for credentials.
@@ -458,6 +465,7 @@ fn interpreter_field(extension: &ActionExtension) -> Option<&'static str> {
     Some(match extension.script.as_ref()?.interpreter {
         InterpreterSource::Field => "interpreter",
         InterpreterSource::Default | InterpreterSource::Shebang => "script",
+        InterpreterSource::BuiltIn(_) => "uses",
     })
 }
 

@@ -138,7 +138,8 @@ const ACTION: &[Label] = &[
     )
     .with(Script)
     .of("script container"),
-    label("action.uses", "Or a standard step", "`sql`, `ssh`, `mail` or `python`").of("script container"),
+    label("action.uses", "Or a standard step", "`sql`, `copy`, `mail`, `ssh` or `python`")
+        .of("script container"),
     label("action.with", "Inputs of that step", "YAML, such as `query: select 1`").of("script container"),
     label("action.credentials", "Inputs that are credentials", "One name per line").of("script container"),
     label("action.operation", "Operation", ""),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use askama::Template;
 use askama::filters::HtmlSafe;
 use escapement_documents::files::line_in_task;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_formats::json::ValidationError;
 
 use super::catalog::{Field, STEP, Section, TASK};
@@ -183,7 +184,7 @@ impl Layout {
             }
             layout.errors.push(placed);
         }
-        layout.errors.sort_by_key(|error| error.line);
+        layout.errors.shared_sort_by_key(|error| error.line);
         layout
     }
 

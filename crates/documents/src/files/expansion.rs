@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_formats::json::{escaped, shown, suggestion};
 use escapement_formats::text::decode;
 use serde_json::{Map, Value};
@@ -13,9 +14,9 @@ use serde_json::{Map, Value};
 use super::origin::{Origin, SourceFile};
 use super::reading::Environment;
 use super::syntax::{Syntax, parse};
-use super::variables::{Variables, references};
+use super::variables::{Variable, Variables, references};
 use crate::icalendar;
-use crate::tasks::{is_step_file, step_file_errors};
+use crate::tasks::{is_step_file, standard_step, step_file_errors, written_value};
 
 /// Maximum size of a script file: that of a request. The node has the exact limit.
 const SCRIPT_FILE_MIB_MAX: u64 = 1;
@@ -124,10 +125,14 @@ impl Expansion<'_> {
 
     fn object(&mut self, fields: &mut Map<String, Value>, pointer: &str) {
         let has_script = fields.get("script").is_some_and(|script| !script.is_null());
+        let step = fields.get("uses").and_then(Value::as_str).and_then(standard_step);
+        let is_built_in = !has_script && step.is_some_and(|step| step.script().is_none());
         for (key, mut value) in std::mem::take(fields) {
             let place = format!("{pointer}/{}", escaped(&key));
             // Beside a copy of its script, the file of a step need not exist.
-            if !(has_script && within_program(&place) == ["uses"]) {
+            if is_built_in && within_program(&place) == ["with"] {
+                self.typed_inputs(&mut value, &place);
+            } else if !(has_script && within_program(&place) == ["uses"]) {
                 self.expand(&mut value, &place);
             }
 
@@ -149,6 +154,38 @@ impl Expansion<'_> {
             // Any other field may refer to the missing name.
             self.unresolved.push(String::new());
         }
+    }
+
+    /// Expands the `with` of a built-in step, in whose maps a number stays a number, with its digits.
+    fn typed_inputs(&mut self, with: &mut Value, pointer: &str) {
+        let Value::Object(inputs) = with else { return self.expand(with, pointer) };
+        let mut typed = Vec::new();
+        for (name, input) in &*inputs {
+            for (key, value) in input.as_object().into_iter().flatten() {
+                let path = format!("/{}/{}", escaped(name), escaped(key));
+                let json = match self.whole_variable(value) {
+                    Some(Variable { value: Value::Bool(flag), .. }) => Some(flag.to_string()),
+                    Some(variable) => variable.text.filter(|_| variable.value.is_number()),
+                    None if value.is_number() => {
+                        Some(self.syntax.keep_spelling(value, self.origin, &format!("{pointer}{path}")))
+                    }
+                    None => None,
+                };
+                typed.extend(json.map(|json| (path, written_value(&json))));
+            }
+        }
+
+        self.expand(with, pointer);
+        for (path, value) in typed {
+            if let Some(expanded) = with.pointer_mut(&path) {
+                *expanded = value;
+            }
+        }
+    }
+
+    /// The variable that a value consists of. Expanding the value reports any error.
+    fn whole_variable(&mut self, value: &Value) -> Option<Variable> {
+        self.variables.as_mut()?.whole(value.as_str()?).ok()?
     }
 
     /// The value of a string, if it has references.
@@ -235,7 +272,7 @@ impl Expansion<'_> {
         let mut named = Map::from_iter([("file".to_owned(), uses.clone())]);
         let step = self.file(&mut named, pointer, "", SCRIPT_FILE_MIB_MAX).map_err(|(_, text)| text);
         match step.and_then(|(path, text)| self.step(&SourceFile::new(&path, text))) {
-            Ok(step) => *uses = Value::Object(step.into_iter().chain(named).collect()),
+            Ok(step) => *uses = Value::Object(step.into_iter().chain(named).collect_tree()),
             Err(text) => self.fail(pointer, text),
         }
     }

@@ -170,6 +170,16 @@ fn a_number_in_env_keeps_its_spelling() {
 }
 
 #[test]
+fn a_number_for_a_built_in_step_stays_a_number_with_its_digits() {
+    let text = "vars: {v: 1.10, on: true, zip: '7'}\n---\nname: a\nuses: sql\nwith:\n  parameters: \
+                {a: 120.50, b: 18, c: '18', d: '{{vars.v}}', e: '{{vars.on}}', f: '{{vars.zip}}'}\n";
+    assert_eq!(
+        tasks("a.yaml", text, &[])[0]["with"]["parameters"],
+        json!({ "a": { "number": "120.50" }, "b": 18, "c": "18", "d": { "number": "1.10" }, "e": true, "f": "7" })
+    );
+}
+
+#[test]
 fn an_editor_refuses_a_value_that_yaml_changes() {
     assert_eq!(read_value("a: 1\nversion: 1.10").map_err(|(line, _)| line), Err(2));
     assert_eq!(read_task("name: a\ntitle: !important b").map_err(|(line, _)| line), Err(2));

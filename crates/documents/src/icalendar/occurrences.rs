@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use chrono::{DateTime, Datelike as _, NaiveDate, NaiveDateTime, TimeDelta};
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::Day;
 use escapement_domain::schedule::Schedule;
@@ -98,7 +99,7 @@ impl<'a> Occurrences<'a> {
         for rule in self.event.all("EXRULE") {
             times.extend(self.expand(rule)?);
         }
-        Ok(times.iter().map(NaiveDateTime::date).collect())
+        Ok(times.iter().map(NaiveDateTime::date).collect_tree())
     }
 
     fn listed_times(&self, name: &str) -> Result<Vec<NaiveDateTime>, String> {

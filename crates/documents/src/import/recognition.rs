@@ -310,7 +310,7 @@ impl Conversion {
     /// Gives the tasks these names, in order, and updates the triggers that refer to them.
     fn rename(&mut self, names: Vec<String>) {
         let old = self.tasks.iter().map(|task| name(&task.definition).to_owned());
-        let renamed: BTreeMap<String, String> = old.zip(names.iter().cloned()).collect();
+        let renamed: BTreeMap<String, String> = old.zip(names.iter().cloned()).collect_tree();
         for (task, name) in self.tasks.iter_mut().zip(names) {
             task.definition["name"] = json!(name);
             let predecessors = task.definition.pointer_mut("/trigger/tasks").and_then(Value::as_array_mut);

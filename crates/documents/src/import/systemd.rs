@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::limits::DESCRIPTION_BYTES_MAX;
 use serde_json::json;
 
@@ -168,7 +169,8 @@ impl Importer<'_> {
         timer.take_dependencies_on(&service_name, conversion);
         timer.finish(conversion);
         service.finish(conversion);
-        conversion.notes[first_note..].sort_by_key(|note| (note.at.file != timer_file, note.at.clone()));
+        conversion.notes[first_note..]
+            .shared_sort_by_key(|note| (note.at.file != timer_file, note.at.clone()));
         Ok(())
     }
 

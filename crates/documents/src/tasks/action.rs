@@ -2,13 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
-use std::ops::RangeInclusive;
 
-use escapement_domain::codec::Since;
 use escapement_domain::extension::ActionExtension;
-use escapement_domain::limits::NAME_BYTES_MAX;
 use escapement_domain::task::action as domain;
-use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Encode, Field, Fields, Node, ValidationErrors, raw};
 use escapement_security::credentials::base_reference;
 use serde::Serialize;
@@ -17,17 +13,13 @@ use utoipa::ToSchema;
 
 use super::container::{self, ContainerMount, ImagePull};
 use super::kubernetes::KubernetesJob;
-use super::program::{self, PATH_BYTES_MAX, ResultSource, is_program};
+use super::program::{self, ResultSource};
 use super::program_limits::Limits;
 use super::steps::{self, OrderedSteps, WorkflowStep};
 use super::task_env::Inherited;
-use super::{TaskNames, ValidationContext, http_call, names, reusable, task_env};
+use super::{TaskNames, ValidationContext, http_call, names, operation, reusable, task_env};
 
-/// The allowed lengths of a report's period.
-pub const REPORT_PERIODS: RangeInclusive<Span> = Span::hours(1)..=Span::hours(92 * 24);
 const AVAILABLE: [&str; 6] = ["http", "process", "queue", "builtin", "workflow", "container"];
-/// Maximum backups that one task keeps.
-const BACKUPS_KEPT_MAX: u64 = 10_000;
 
 /// What a task does.
 #[derive(Debug, Serialize, ToSchema)]
@@ -70,7 +62,7 @@ pub(crate) enum Action {
     },
     /// Runs a program on a node that allows it.
     Process {
-        /// Its absolute path; empty with `script`.
+        /// Its absolute path; empty with `script` or `uses`.
         #[schema(example = "/usr/bin/true")]
         program: String,
         /// Its arguments.
@@ -83,8 +75,8 @@ pub(crate) enum Action {
         /// The name or path of the program that runs `script`, and its arguments. The script's file is the last argument.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         interpreter: Vec<String>,
-        /// The reusable step that its script comes from: a standard one, such as `sql`, or the path of a file. A request
-        /// may then leave `script` out.
+        /// The reusable step that its script comes from: a standard one, such as `ssh`, or the path of a file. A request
+        /// may then leave `script` out. The built-in steps `sql`, `mail` and `copy` have no script.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         uses: Option<String>,
         /// The inputs of that step. Responses have them in `env`, as `INPUT_NAME`.
@@ -174,8 +166,8 @@ pub(crate) enum Action {
         /// The name or path of the program that runs `script`, and its arguments. The script's file is the last argument.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         interpreter: Vec<String>,
-        /// The reusable step that its script comes from: a standard one, such as `sql`, or the path of a file. A request
-        /// may then leave `script` out.
+        /// The reusable step that its script comes from: a standard one, such as `ssh`, or the path of a file. A request
+        /// may then leave `script` out. A built-in step cannot run in a container.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         uses: Option<String>,
         /// The inputs of that step. Responses have them in `env`, as `INPUT_NAME`.
@@ -344,6 +336,9 @@ fn take_script(action: &mut domain::Action) -> (Option<String>, Vec<String>) {
         domain::Action::Container(container, _) => take(&mut container.entrypoint),
         _ => Vec::new(),
     };
+    if script.is_built_in() {
+        return (None, Vec::new());
+    }
     let interpreter = super::script::written_interpreter(&script, words);
     (Some(script.text), interpreter)
 }
@@ -462,14 +457,20 @@ pub(super) fn read_script(
     errors: &mut ValidationErrors,
 ) -> Option<domain::Action> {
     let interpreter = inherited.interpreter.filter(|_| !owner.has("uses"));
-    reusable::read(script, owner, errors, &mut |script, owner, errors| {
-        let own = owner.take("image");
-        match own.as_ref().or(inherited.image) {
+    let own = owner.take("image");
+    let image = own.as_ref().or(inherited.image);
+    reusable::read(
+        script,
+        image.is_some(),
+        owner,
+        context,
+        errors,
+        &mut |script, owner, errors| match image {
             Some(image) => container::read(owner, Some(image), script, interpreter, context, errors),
             None => program::read(owner, script?, script, interpreter, context, errors)
                 .map(domain::Action::Process),
-        }
-    })
+        },
+    )
 }
 
 /// Reads the action of a step.
@@ -501,19 +502,33 @@ fn read(
         "http" => http_call::read(&mut fields, errors).map(domain::Action::Http),
         "process" => {
             let script = fields.take("script");
-            reusable::read(script.as_ref(), &mut fields, errors, &mut |script, fields, errors| {
-                program::read(fields, &kind, script, interpreter, context, errors)
-                    .map(domain::Action::Process)
-            })
+            reusable::read(
+                script.as_ref(),
+                false,
+                &mut fields,
+                context,
+                errors,
+                &mut |script, fields, errors| {
+                    program::read(fields, &kind, script, interpreter, context, errors)
+                        .map(domain::Action::Process)
+                },
+            )
         }
         "container" => {
             let image = fields.required("image", errors);
             let script = fields.take("script");
-            reusable::read(script.as_ref(), &mut fields, errors, &mut |script, fields, errors| {
-                container::read(fields, image.as_ref(), script, interpreter, context, errors)
-            })
+            reusable::read(
+                script.as_ref(),
+                true,
+                &mut fields,
+                context,
+                errors,
+                &mut |script, fields, errors| {
+                    container::read(fields, image.as_ref(), script, interpreter, context, errors)
+                },
+            )
         }
-        "builtin" => builtin(&mut fields, context, errors),
+        "builtin" => operation::read(&mut fields, context, errors),
         "queue" => queue(&mut fields, errors),
         "workflow" => fields
             .required("steps", errors)
@@ -531,75 +546,4 @@ fn queue(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<domai
     let queue = fields.required("queue", errors).and_then(|field| names::worker_name(&field, errors));
     let payload = fields.take("payload").map(|field| field.node.compact());
     Some(domain::Action::Queue { queue: queue?, payload })
-}
-
-fn builtin(
-    fields: &mut Fields<'_>,
-    context: &ValidationContext<'_>,
-    errors: &mut ValidationErrors,
-) -> Option<domain::Action> {
-    let backup = domain::Operation::Backup { since: Since };
-    let report = domain::Operation::Report { since: Since };
-    let choices = [
-        ("noop", domain::Operation::Noop),
-        ("housekeeping", domain::Operation::Housekeeping),
-        ("backup", backup),
-        ("report", report),
-    ];
-    let place = fields.required("operation", errors)?;
-    let operation = place.choice(&choices, errors);
-    if operation == Some(backup) {
-        if !context.manages_cluster {
-            errors.add(
-                &place.pointer,
-                "a backup contains the data of all tenants: it requires the role cluster-admin",
-            );
-        }
-        let parameters = fields.required("parameters", errors)?;
-        check_backup_parameters(&parameters, errors);
-        return Some(domain::Action::Builtin {
-            operation: backup,
-            parameters: Some(parameters.node.compact()),
-        });
-    }
-    let parameters = fields.read("parameters", errors, |field, errors| {
-        if operation == Some(report) {
-            check_report_parameters(field, context, errors);
-        }
-        field.object(errors).map(|_| field.node.compact())
-    });
-    Some(domain::Action::Builtin { operation: operation?, parameters })
-}
-
-/// Validates the parameters of a report.
-fn check_report_parameters(
-    field: &Field<'_>,
-    context: &ValidationContext<'_>,
-    errors: &mut ValidationErrors,
-) {
-    let Some(mut fields) = field.object(errors) else { return };
-    fields.read("period", errors, |field, errors| field.span(REPORT_PERIODS, errors));
-    for name in ["label", "notification"] {
-        fields.read(name, errors, |field, errors| field.line(NAME_BYTES_MAX, errors));
-    }
-    fields.read("objective", errors, |field, errors| field.per_mille(1..=1_000, errors));
-    let is_compliance = fields.read("compliance", errors, Field::boolean);
-    if is_compliance == Some(true) && !context.audits {
-        errors.add(
-            format!("{}/compliance", field.pointer),
-            "a compliance report requires the role admin (audit.read)",
-        );
-    }
-    fields.finish("the parameters of a report", errors);
-}
-
-/// Validates the parameters of a backup.
-fn check_backup_parameters(field: &Field<'_>, errors: &mut ValidationErrors) {
-    let Some(mut fields) = field.object(errors) else { return };
-    if let Some(directory) = fields.required("directory", errors) {
-        let absolute = " of an absolute path without `..`";
-        directory.text(1..=PATH_BYTES_MAX, is_program, absolute, errors);
-    }
-    fields.read("keep", errors, |field, errors| field.integer(1..=BACKUPS_KEPT_MAX, errors));
-    fields.finish("the parameters of a backup", errors);
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::braces;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::json::{self, Json};
 use escapement_domain::limits::{EXCLUSIONS_MAX, MATRIX_ITEMS_MAX, POINTER_BYTES_MAX};
 use escapement_domain::task::action::Action;
@@ -119,7 +120,8 @@ pub(super) fn exclusions(
                 );
             }
         }
-        exclusions.push(entries.into_iter().map(|(name, value)| (name, value.node.canonical())).collect());
+        exclusions
+            .push(entries.into_iter().map(|(name, value)| (name, value.node.canonical())).collect_tree());
     }
 
     let is_empty =

@@ -165,7 +165,7 @@ pub(super) fn shorten_retry(retry: &mut Map<String, Value>) {
 fn shorten_action(owner: &mut Map<String, Value>) {
     let Some(action) = owner.get_mut("action") else { return };
     shorten(action);
-    if action["script"].is_string()
+    if (action["script"].is_string() || action["uses"].is_string())
         && let Some(Value::Object(mut fields)) = owner.remove("action")
     {
         fields.retain(|name, _| name != "type" && name != "program");

@@ -9,6 +9,7 @@ use escapement_domain::limits::{ARTIFACT_PATH_BYTES_MAX, ARTIFACT_PATTERNS_MAX, 
 use escapement_domain::replica::placement::{Condition, Workers};
 use escapement_domain::task::action::ProcessAction;
 use escapement_domain::task::script::{Script, may_be_program};
+use escapement_domain::task::texts::JSON_INPUTS;
 use escapement_domain::timestamp::Span;
 use escapement_executor::{EnvDeny, ProgramUser};
 use escapement_formats::json::{Field, Fields, Shape, ValidationErrors, read, shown, string_enum};
@@ -99,6 +100,18 @@ pub(super) fn read(
         Some(field) => interpreted(field, fields, interpreter, context, errors).unzip(),
         None => (None, command(fields, context, errors)),
     };
+    read_settings(fields, kind, script, command, context, errors)
+}
+
+/// Reads the fields that do not choose the program.
+pub(super) fn read_settings(
+    fields: &mut Fields<'_>,
+    kind: &Field<'_>,
+    script: Option<Script>,
+    command: Option<(String, Vec<String>)>,
+    context: &ValidationContext<'_>,
+    errors: &mut ValidationErrors,
+) -> Option<ProcessAction> {
     if matches!(&context.programs, ProgramsOffered::Listed(listed) if listed.is_empty()) {
         let program = command.as_ref().map(|(program, _)| program.as_str());
         errors.add(&kind.pointer, refusal("no node allows programs", program, context));
@@ -327,8 +340,16 @@ pub(super) fn offered(
         ProgramsOffered::Listed(listed)
             if !listed.is_empty() && !listed.iter().any(|entry| may_be_program(entry, program)) =>
         {
-            let problem = format!("`{}` is not allowed on any running node", shown(program));
-            refusal(&problem, Some(program), context) + hint(program)
+            if program == Script::BUILT_IN_PROGRAM {
+                refusal(
+                    &format!("a built-in step needs a node that allows {program}"),
+                    Some(program),
+                    context,
+                )
+            } else {
+                let problem = format!("`{}` is not allowed on any running node", shown(program));
+                refusal(&problem, Some(program), context) + hint(program)
+            }
         }
         // Only a single development node runs any program, and that is this machine.
         ProgramsOffered::Any if is_new && is_program(program) && !Path::new(program).exists() => {
@@ -347,6 +368,7 @@ fn refusal(problem: &str, program: Option<&str>, context: &ValidationContext<'_>
         return format!("the node reports: {reason}");
     }
 
+    let program = program.map(|name| if name == Script::BUILT_IN_PROGRAM { "bash" } else { name });
     let path =
         program.and_then(|name| if is_program(name) { Some(name.into()) } else { files.find_program(name) });
     let entry =
@@ -387,7 +409,7 @@ pub(super) fn environment(
         if name.is_empty() || name.contains(['=', '\0']) {
             errors
                 .add(&value.pointer, "a variable name must not be empty and may contain neither `=` nor NUL");
-        } else if name.starts_with("ESCAPEMENT_") {
+        } else if name.starts_with("ESCAPEMENT_") && name != JSON_INPUTS {
             errors.add(&value.pointer, format!("the scheduler sets `{}` itself; leave it out", shown(&name)));
         } else if let Err(detail) = denied.check(&name) {
             errors.add(&value.pointer, detail);

@@ -1,4 +1,4 @@
-//! Reusable steps: `uses` and `with` become a script and its variables, and are printed back from those.
+//! Reusable steps: `uses` and `with` become a script or a built-in step and its variables, and are printed back from those.
 //!
 //! An input arrives in `INPUT_NAME`. For a list or a map, that variable has the indexes or keys, and each value is in
 //! `INPUT_NAME__KEY`. No value is ever part of a text that the script parses, so none can become code.
@@ -10,7 +10,7 @@ use escapement_domain::json::quoted;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::texts::{
-    INPUT_KEY_SEPARATOR as KEY_SEPARATOR, INPUT_PREFIX as PREFIX, standard_credentials,
+    INPUT_KEY_SEPARATOR as KEY_SEPARATOR, INPUT_PREFIX as PREFIX, JSON_INPUTS, standard_credentials,
 };
 use escapement_domain::template::value_references;
 use escapement_formats::json::{
@@ -19,9 +19,10 @@ use escapement_formats::json::{
 use escapement_formats::schema::ParameterSchema;
 use serde_json::{Map, Value};
 
+use super::built_in_step::{self, KILL_GRACE_DEFAULT, is_built_in, written_value};
 use super::program::{ARGUMENTS_MAX, PATH_BYTES_MAX, VARIABLE_BYTES_MAX};
 use super::standard_steps::{StandardStep, standard_step, standard_steps};
-use super::{placed_actions, typed_value};
+use super::{ValidationContext, placed_actions, typed_value};
 
 const INPUTS_MAX: usize = 64;
 
@@ -46,7 +47,10 @@ struct StepFile {
     inputs: BTreeMap<String, Input>,
     /// The inputs of which a task must give exactly one.
     one_of: Vec<String>,
-    script: String,
+    /// The input of a standard step with which a task may give none of `one_of`.
+    one_of_unless: Option<String>,
+    /// `None` for a built-in step.
+    script: Option<String>,
 }
 
 fn is_input_name(name: &str) -> bool {
@@ -123,9 +127,18 @@ impl Input {
 }
 
 impl StepFile {
+    /// Reads a user's own step.
     fn read(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<Self> {
         fields.read("description", errors, super::description);
         let script = fields.read_required("script", None, errors, Field::string);
+        Self::with_inputs(script, fields, errors).filter(|file| file.script.is_some())
+    }
+
+    fn with_inputs(
+        script: Option<String>,
+        fields: &mut Fields<'_>,
+        errors: &mut ValidationErrors,
+    ) -> Option<Self> {
         let choices =
             fields.read("one_of", errors, |it, errors| it.elements_up_to(INPUTS_MAX, "inputs", errors));
         let declared = fields.required("inputs", errors)?.entries_up_to(INPUTS_MAX, "inputs", errors)?;
@@ -149,13 +162,16 @@ impl StepFile {
             }
             inputs.extend(Input::read(&field, errors).map(|input| (name, input)));
         }
-        (errors.len() == before).then_some(Self { inputs, one_of, script: script? })
+        (errors.len() == before).then_some(Self { inputs, one_of, one_of_unless: None, script })
     }
 
     fn standard(step: &StandardStep) -> Option<Self> {
         let text = step.document.to_string();
         let errors = &mut ValidationErrors::default();
-        Self::read(&mut Field::new(json::parse(text.as_bytes()).ok()?, "").object(errors)?, errors)
+        let mut fields = Field::new(json::parse(text.as_bytes()).ok()?, "").object(errors)?;
+        let mut file = Self::with_inputs(step.script().map(str::to_owned), &mut fields, errors)?;
+        file.one_of_unless = step.document["one_of_unless"].as_str().map(str::to_owned);
+        Some(file)
     }
 
     /// The variables with the given values and the defaults. `place` is the pointer of `with`.
@@ -175,9 +191,15 @@ impl StepFile {
             is_misspelt = true;
         }
 
-        let is_chosen =
-            |(name, value): &&(String, Field<'_>)| self.one_of.contains(name) && value.node.text() != "\"\"";
-        if !self.one_of.is_empty() && !is_misspelt && given.iter().filter(is_chosen).count() != 1 {
+        let mut chosen = 0;
+        let mut needs_one = !self.one_of.is_empty() && !is_misspelt;
+        for (name, value) in given {
+            if value.node.text() != "\"\"" {
+                chosen += usize::from(self.one_of.contains(name));
+                needs_one &= self.one_of_unless.as_ref() != Some(name);
+            }
+        }
+        if chosen > 1 || chosen == 0 && needs_one {
             errors.add(
                 place,
                 format!("the step needs exactly one of the inputs `{}`", self.one_of.join("`, `")),
@@ -196,10 +218,31 @@ impl StepFile {
                 None => input.default.clone(),
             };
             if let Some(Ok(node)) = value.as_ref().map(|value| json::parse(value.as_bytes())) {
-                flatten(name, &Field::new(node, pointer), &mut variables, errors);
+                flatten(name, &Field::new(node, pointer), self.script.is_none(), &mut variables, errors);
             }
         }
         variables
+    }
+
+    /// Checks the inputs that an action has among its variables, as in a response, and adds the missing defaults.
+    fn complete(
+        &self,
+        action: &mut Action,
+        name: &str,
+        place: &str,
+        errors: &mut ValidationErrors,
+    ) -> Option<()> {
+        let env = action.env_mut()?;
+        let mut all = Map::new();
+        for (variable, value) in &*env {
+            all.insert(variable.clone(), value.as_str().into());
+        }
+        let with = Value::from(take_standard_inputs(standard_step(name)?, &mut all)).to_string();
+        let given = Field::new(json::parse(with.as_bytes()).ok()?, place).entries(errors)?;
+        for (variable, value) in self.variables(&given, place, errors) {
+            env.entry(variable).or_insert(value);
+        }
+        Some(())
     }
 }
 
@@ -212,8 +255,14 @@ fn scalar(field: &Field<'_>) -> Option<String> {
     }
 }
 
-/// Adds the variables of one input.
-fn flatten(name: &str, value: &Field<'_>, variables: &mut Variables, errors: &mut ValidationErrors) {
+/// Adds the variables of one input. With `keeps_types`, the values of a map that are not text are listed as JSON.
+fn flatten(
+    name: &str,
+    value: &Field<'_>,
+    keeps_types: bool,
+    variables: &mut Variables,
+    errors: &mut ValidationErrors,
+) {
     let variable = format!("{PREFIX}{}", name.to_ascii_uppercase());
     let parts = match value.node.shape() {
         Shape::List => value
@@ -223,25 +272,40 @@ fn flatten(name: &str, value: &Field<'_>, variables: &mut Variables, errors: &mu
         _ => None,
     };
 
-    let mut add = |variable: String, field: &Field<'_>, errors: &mut ValidationErrors| match scalar(field) {
+    let mut typed = Vec::new();
+    let mut add = |variable: String,
+                   text: Option<String>,
+                   field: &Field<'_>,
+                   errors: &mut ValidationErrors| match text {
         Some(text) if !text.contains('\0') && variable.len() + text.len() <= VARIABLE_BYTES_MAX => {
             variables.insert(variable, text);
         }
         _ => errors
             .add(&field.pointer, "expected a number, a boolean, or text of less than 128 KiB without NUL"),
     };
-    let Some(parts) = parts else { return add(variable, value, errors) };
+    let Some(parts) = parts else { return add(variable, scalar(value), value, errors) };
     for (key, part) in &parts {
         if !is_key(key) {
             errors.add(&part.pointer, "a key in an input has only ASCII letters, digits and `_`");
         }
-        add(format!("{variable}{KEY_SEPARATOR}{key}"), part, errors);
+        let variable = format!("{variable}{KEY_SEPARATOR}{key}");
+        let is_typed = keeps_types && value.node.shape() == Shape::Object;
+        let json = if is_typed { built_in_step::json_of(part, errors) } else { None };
+        if json.is_some() {
+            typed.push(variable.clone());
+        }
+        add(variable, json.or_else(|| scalar(part)), part, errors);
     }
 
     // A client may send the keys of a map in any order.
     let mut keys = Vec::from_iter(parts.iter().map(|(key, _)| key.as_str()));
     keys.sort_by_key(|key| key.parse::<usize>().map_err(|_| *key));
     variables.insert(variable, keys.join(" "));
+    if !typed.is_empty() {
+        typed.extend(variables.remove(JSON_INPUTS));
+        typed.sort();
+        variables.insert(JSON_INPUTS.to_owned(), typed.join(" "));
+    }
 }
 
 /// The errors in the file of a step, with pointers into that file.
@@ -271,7 +335,7 @@ fn resolve(
     }
 
     let name = uses.line(PATH_BYTES_MAX, errors)?;
-    let standard = standard_step(&name).filter(|step| copy.is_none_or(|copy| step.script() == copy));
+    let standard = standard_step(&name).filter(|step| copy.is_none_or(|copy| step.script() == Some(copy)));
     if standard.is_none() && copy.is_none() {
         let names = Vec::from_iter(standard_steps().iter().map(|step| step.name));
         let detail = match is_file(&name) {
@@ -297,7 +361,9 @@ pub fn is_file(uses: &str) -> bool {
 /// Reads an action that may have `uses`. With `script` beside it, that is the task's own copy of the step.
 pub(super) fn read(
     script: Option<&Field<'_>>,
+    has_image: bool,
     fields: &mut Fields<'_>,
+    context: &ValidationContext<'_>,
     errors: &mut ValidationErrors,
     read_action: ActionReader<'_>,
 ) -> Option<Action> {
@@ -313,7 +379,9 @@ pub(super) fn read(
                 "`credentials` requires `uses`; give a script of your own `{{secrets.NAME}}` in `env`",
             );
         }
-        return read_action(script, fields, errors);
+        let action = read_action(script, fields, errors)?;
+        built_in_step::check_unused_types(&action, fields, errors);
+        return Some(action);
     };
 
     let copy = script.and_then(|script| script.node.string());
@@ -323,10 +391,11 @@ pub(super) fn read(
         with.as_ref().and_then(|it| it.entries_up_to(INPUTS_MAX, "inputs", errors)).unwrap_or_default();
     given.retain(|(_, value)| value.node.shape() != Shape::Null);
 
+    let built_in = name.as_deref().filter(|_| file.as_ref().is_some_and(|file| file.script.is_none()));
     let mut variables = Variables::new();
     match &file {
         // Responses have the inputs among the variables.
-        Some(_) if script.is_some() && with.is_none() => {}
+        Some(_) if (script.is_some() || built_in.is_some()) && with.is_none() => {}
         Some(file) => variables = file.variables(&given, &fields.pointer_to("with"), errors),
         None if name.is_none() => {}
         None => {
@@ -334,15 +403,27 @@ pub(super) fn read(
                 if !is_input_name(name) {
                     errors.add(&value.pointer, INPUT_NAMES);
                 }
-                flatten(name, value, &mut variables, errors);
+                flatten(name, value, false, &mut variables, errors);
             }
         }
     }
 
     // After an error, the other fields are still checked.
-    let text = quoted(file.as_ref().map_or("true", |file| &file.script));
+    let text = quoted(file.as_ref().and_then(|file| file.script.as_deref()).unwrap_or("true"));
     let own = Field::new(json::parse(text.as_bytes()).ok()?, uses.pointer.clone());
-    let mut action = read_action(Some(script.unwrap_or(&own)), fields, errors)?;
+    let mut action = match built_in {
+        Some(name) if !has_image => {
+            Action::Process(built_in_step::read(name, &uses, fields, context, errors)?)
+        }
+        _ => read_action(Some(script.unwrap_or(&own)), fields, errors)?,
+    };
+    match built_in.zip(file.as_ref()) {
+        Some((name, _)) if has_image => errors.add(&uses.pointer, built_in_step::image_error(name)),
+        Some((name, file)) if with.is_none() => {
+            file.complete(&mut action, name, &fields.pointer_to("with"), errors)?
+        }
+        _ => built_in_step::check_unused_types(&action, fields, errors),
+    }
     for (variable, value) in variables {
         if action.env_mut()?.insert(variable.clone(), value).is_some() {
             let place = format!("{}/{}", fields.pointer_to("env"), escaped(&variable));
@@ -393,6 +474,14 @@ fn take_inputs(env: &mut Map<String, Value>) -> Map<String, Value> {
     let names =
         Vec::from_iter(names.filter(|it| **it == it.to_ascii_uppercase()).map(str::to_ascii_lowercase));
 
+    if let Some(Value::String(typed)) = env.remove(JSON_INPUTS) {
+        for variable in typed.split(' ') {
+            if let Some(value) = env.get_mut(variable) {
+                *value = written_value(value.as_str().unwrap_or_default());
+            }
+        }
+    }
+
     let mut with = Map::new();
     for name in names.into_iter().filter(|name| is_input_name(name)) {
         let variable = format!("{PREFIX}{}", name.to_ascii_uppercase());
@@ -412,32 +501,46 @@ fn take_inputs(env: &mut Map<String, Value>) -> Map<String, Value> {
     with
 }
 
+/// As [`take_inputs`], with the types that a standard step declares, and without its defaults.
+fn take_standard_inputs(step: &StandardStep, env: &mut Map<String, Value>) -> Map<String, Value> {
+    let mut with = take_inputs(env);
+    with.retain(|name, value| {
+        let schema = &step.document["inputs"][name];
+        if let Some(text) = value.as_str().filter(|_| schema["type"] != "array") {
+            *value = serde_json::from_str(&typed_value(schema, text)).unwrap_or_default();
+        }
+        let is_empty_collection = *value == "" && (schema["type"] == "array" || schema["type"] == "object");
+        schema["default"].is_null() || *value != schema["default"] && !is_empty_collection
+    });
+    with
+}
+
 /// Writes the inputs of an action with `uses` as `with`. A standard step needs neither its script nor its defaults.
 pub(super) fn shorten(action: &mut Map<String, Value>) {
     let Some(uses) = action.get("uses").and_then(Value::as_str) else { return };
     let script = action.get("script").and_then(Value::as_str);
-    let standard = standard_step(uses).filter(|step| script == Some(step.script()));
+    let standard = standard_step(uses).filter(|step| script == step.script());
 
-    let mut with = action.get_mut("env").and_then(Value::as_object_mut).map(take_inputs).unwrap_or_default();
+    let with = match (action.get_mut("env").and_then(Value::as_object_mut), standard) {
+        (Some(env), Some(step)) => take_standard_inputs(step, env),
+        (Some(env), None) => take_inputs(env),
+        (None, _) => Map::new(),
+    };
     if let Some(step) = standard {
         action.remove("script");
-        with.retain(|name, value| {
-            let schema = &step.document["inputs"][name];
-            if let Some(text) = value.as_str().filter(|_| schema["type"] != "array") {
-                *value = serde_json::from_str(&typed_value(schema, text)).unwrap_or_default();
-            }
-            let is_empty_collection =
-                *value == "" && (schema["type"] == "array" || schema["type"] == "object");
-            schema["default"].is_null() || *value != schema["default"] && !is_empty_collection
-        });
+        if step.script().is_none() && action.get("kill_grace") == Some(&KILL_GRACE_DEFAULT.to_string().into())
+        {
+            action.remove("kill_grace");
+        }
     }
     action.retain(|name, value| name != "env" || value.as_object().is_none_or(|env| !env.is_empty()));
     action.extend((!with.is_empty()).then(|| ("with".to_owned(), with.into())));
 }
 
-/// Whether an action has the script of a standard step of this release. `None` unless it uses one.
+/// Whether an action has this release's version of a standard step. `None` unless it uses one.
 pub(super) fn is_current(action: &Action) -> Option<bool> {
-    Some(standard_step(action.extension().uses.as_deref()?)?.script() == action.script()?.text)
+    let step = standard_step(action.extension().uses.as_deref()?)?;
+    Some(is_built_in(action) || step.script() == Some(action.script()?.text.as_str()))
 }
 
 /// Warns of each copy of a standard step that differs from this release's.

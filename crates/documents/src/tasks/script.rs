@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use escapement_domain::braces;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::extension::ActionExtension;
 use escapement_domain::run_values;
 use escapement_domain::sparse_box::SparseBox;
@@ -220,7 +221,7 @@ fn reference_errors(text: &str) -> Vec<String> {
     let secrets = references(text).into_iter().map(|(range, _)| (range, None));
     let others = braces::find(text).filter(|it| it.inside == "task.name" || it.inside.starts_with("vars."));
     let mut found = Vec::from_iter(values.chain(secrets).chain(others.map(|it| (it.range, None))));
-    found.sort_by_key(|(range, _)| range.start);
+    found.shared_sort_by_key(|(range, _)| range.start);
 
     let describe = |(range, variable): (Range<usize>, Option<String>)| {
         let line = text[..range.start].matches('\n').count() + 1;

@@ -1,11 +1,11 @@
-//! The reusable steps that are built into the program. Their files are in `crates/documents/steps`.
+//! The reusable steps that come with the program. Their files are in `crates/documents/steps`.
 
 use std::sync::LazyLock;
 
 use escapement_formats::yaml;
 use serde_json::Value;
 
-/// A built-in step.
+/// A standard step.
 #[derive(Debug)]
 pub struct StandardStep {
     /// What `uses` calls it.
@@ -17,10 +17,10 @@ pub struct StandardStep {
 }
 
 impl StandardStep {
-    /// Its script.
+    /// Its script. A built-in step has none.
     #[must_use]
-    pub fn script(&self) -> &str {
-        self.document["script"].as_str().unwrap_or_default()
+    pub fn script(&self) -> Option<&str> {
+        self.document["script"].as_str()
     }
 
     /// What it does.
@@ -33,8 +33,9 @@ impl StandardStep {
 /// All of them, by name.
 #[must_use]
 pub fn standard_steps() -> &'static [StandardStep] {
-    static STEPS: LazyLock<[StandardStep; 4]> = LazyLock::new(|| {
+    static STEPS: LazyLock<[StandardStep; 5]> = LazyLock::new(|| {
         let files = [
+            ("copy", include_str!("../../steps/copy.yaml")),
             ("mail", include_str!("../../steps/mail.yaml")),
             ("python", include_str!("../../steps/python.yaml")),
             ("sql", include_str!("../../steps/sql.yaml")),

@@ -87,7 +87,12 @@ pub(super) fn ancestors(steps: &[Step]) -> BTreeMap<&str, BTreeSet<&str>> {
         flags.push(own);
     }
     let names = |flags: Vec<bool>| {
-        steps.iter().zip(flags).filter(|(_, is_set)| *is_set).map(|(step, _)| step.name.as_str()).collect()
+        steps
+            .iter()
+            .zip(flags)
+            .filter(|(_, is_set)| *is_set)
+            .map(|(step, _)| step.name.as_str())
+            .collect_tree()
     };
-    steps.iter().map(|step| step.name.as_str()).zip(flags.into_iter().map(names)).collect()
+    steps.iter().map(|step| step.name.as_str()).zip(flags.into_iter().map(names)).collect_tree()
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::limits::DEFINITION_BYTES_MAX;
 use escapement_domain::run_values::member_variable;
 use escapement_domain::task::action::Action;
@@ -35,7 +36,7 @@ pub(super) fn of(definition: &Definition) -> Option<Variables> {
         let names = action.extension().inherited.iter();
         names.filter_map(|name| Some((name.clone(), action.env()?.get(name)?.clone())))
     });
-    definition.extension.has_env.then(|| inherited.collect())
+    definition.extension.has_env.then(|| inherited.collect_tree())
 }
 
 /// Gives the variables to each action that does not set them itself.

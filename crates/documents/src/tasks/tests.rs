@@ -2,6 +2,7 @@
 
 mod after_in_lists;
 mod attempt_defaults;
+mod built_in_steps;
 mod compiler;
 mod containers;
 mod dates;

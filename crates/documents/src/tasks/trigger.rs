@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::codec::Since;
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{AWAITED_PER_TASK_MAX, INTERVAL_MIN, SCHEDULES_MAX, SPAN_MAX};
@@ -209,7 +210,7 @@ impl From<domain::Trigger> for Trigger {
             domain::Trigger::Event { name, mut filter } => {
                 let expression = filter.remove(FILTER_KEY);
                 let filter = filter.into_iter().filter_map(|(at, value)| Some((at, json::raw(&value)?)));
-                Self::Event { name, filter: filter.collect(), expression, parameters }
+                Self::Event { name, filter: filter.collect_tree(), expression, parameters }
             }
             domain::Trigger::After { tasks, condition } => Self::After {
                 tasks: tasks.iter().map(ToString::to_string).collect(),

@@ -7,6 +7,7 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::expression::Expression;
 use escapement_domain::limits::{EVENT_NAME_BYTES_MAX, SPAN_MAX};
+use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::{Definition, Delivery};
 use escapement_domain::timestamp::Span;
 use escapement_domain::workflow::{AwaitedEvent, Poll, Step, Wait};
@@ -269,9 +270,17 @@ pub(super) fn check_step(step: &Step, field: &Field<'_>, errors: &mut Validation
         Some(_) if step.retry.is_some() => "`poll` repeats the step itself, so the step cannot have `retry`",
         Some(_) if step.extension.split.is_some() => "the shards of `split` cannot be polled",
         Some(action) if action.extension().reboots => "a step that reboots its host is never repeated",
+        Some(action) if copies_unfinished_files(action) => {
+            "`copy` would take a file whose upload has only begun; give it `stable_for`, such as `1m`, or `0s` if files appear complete"
+        }
         Some(_) => return,
     };
     errors.add(field.pointer_to("poll"), conflict);
+}
+
+fn copies_unfinished_files(action: &Action) -> bool {
+    action.extension().uses.as_deref() == Some("copy")
+        && action.env().and_then(|env| env.get("INPUT_STABLE_FOR")).is_some_and(String::is_empty)
 }
 
 /// Checks waits and polls against the rest of their task.

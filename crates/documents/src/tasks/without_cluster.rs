@@ -1,5 +1,6 @@
 //! Validation and warnings for a task whose cluster is unknown, so that everything that a cluster decides is allowed.
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Timestamp;
@@ -76,8 +77,11 @@ pub fn errors_beside(task: &Value, unresolved: &[String], now: Timestamp) -> Vec
         return Vec::new();
     }
 
-    let names =
-        predecessor_names(node).into_iter().zip(1..).map(|(name, id)| (name, vec![TaskId(id)])).collect();
+    let names = predecessor_names(node)
+        .into_iter()
+        .zip(1..)
+        .map(|(name, id)| (name, vec![TaskId(id)]))
+        .collect_tree();
     let contains = |outer: &str, inner: &str| {
         inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };

@@ -17,7 +17,7 @@ use rustix::fs::{Mode, OFlags};
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 use seccompiler::BpfProgram;
 
-use super::Launch;
+use super::{Launch, SELF_EXE};
 use crate::file_rules::{Sandbox, is_within, resolved};
 
 /// The versions of Landlock, best first. The third confines truncation (Linux 6.2), and the second allows renames
@@ -27,6 +27,22 @@ const VERSIONS: [ABI; 3] = [ABI::V3, ABI::V2, ABI::V1];
 const DEVICES: [&str; 5] = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"];
 /// Often a link into `/run`.
 const RESOLVER_FILE: &str = "/etc/resolv.conf";
+/// What a built-in step reads of the system: its libraries, the names of hosts, and the certificates of authorities.
+const BUILT_IN_STEP_PATHS: [&str; 13] = [
+    "/lib",
+    "/lib64",
+    "/usr/lib",
+    "/usr/lib64",
+    "/etc/ld.so.cache",
+    "/etc/hosts",
+    "/etc/nsswitch.conf",
+    "/etc/ssl/cert.pem",
+    "/etc/ssl/certs",
+    "/etc/pki/ca-trust/extracted",
+    "/etc/pki/tls/certs",
+    "/usr/share/ca-certificates",
+    "/usr/local/share/ca-certificates",
+];
 
 /// Returns why this machine cannot enforce a sandbox.
 pub(crate) fn check_sandbox_support(sandbox: &Sandbox) -> Result<(), String> {
@@ -84,7 +100,16 @@ impl Confinement {
             resolved(paths).iter().try_for_each(|path| confinement.allow_around(path, access, &private))?;
         }
         let program = Some(Path::new(&launch.program)).filter(|program| program.is_file());
-        for path in program.into_iter().chain(sandbox.network.then_some(Path::new(RESOLVER_FILE))) {
+        let mut needed = Vec::from_iter(sandbox.network.then_some(Path::new(RESOLVER_FILE)));
+        if launch.is_built_in_step {
+            // After an upgrade, no path leads to the running file.
+            let own = rustix::fs::open(SELF_EXE, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
+            confinement.allow_open(own.into(), read)?;
+            needed.extend(BUILT_IN_STEP_PATHS.map(Path::new));
+        } else {
+            needed.extend(program);
+        }
+        for path in needed {
             path.canonicalize().map_or(Ok(()), |path| confinement.allow_around(&path, read, &private))?;
         }
         for path in
@@ -120,7 +145,10 @@ impl Confinement {
         else {
             return Ok(());
         };
-        let file = File::from(file);
+        self.allow_open(file.into(), access)
+    }
+
+    fn allow_open(&mut self, file: File, access: BitFlags<AccessFs>) -> io::Result<()> {
         let access = match file.metadata()? {
             // A link is followed only if its target is allowed.
             found if found.is_symlink() => return Ok(()),

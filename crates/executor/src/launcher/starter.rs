@@ -37,6 +37,9 @@ pub(super) fn spawn(launch: &Launch, group: Option<&Group>, node: &UnixStream) -
     // Built before the fork, after which every page that is written must be copied.
     let mut command = Command::new(&launch.program);
     command.args(&launch.args).env_clear().envs(&launch.env);
+    if launch.is_built_in_step {
+        command.arg0("escapement");
+    }
     let (start_error, mut error_writer) = io::pipe()?;
     let guardian = process::getpid();
     if let fork::Fork::Parent(child) = fork::fork()? {
@@ -49,9 +52,17 @@ pub(super) fn spawn(launch: &Launch, group: Option<&Group>, node: &UnixStream) -
         Ok(()) => command.exec(),
         Err(error) => error,
     };
-    let is_confined = launch.files.sandbox.is_some() && error.kind() == io::ErrorKind::PermissionDenied;
-    let advice = if is_confined { "; execution.sandbox must list its interpreter and libraries" } else { "" };
-    let reason = format!("cannot start {}: {error}{advice}", launch.program);
+    let advice = match error.kind() {
+        io::ErrorKind::PermissionDenied if launch.is_built_in_step => {
+            "; the job's user must be able to execute the file `escapement`, so run `chmod a+x` on it"
+        }
+        io::ErrorKind::PermissionDenied if launch.files.sandbox.is_some() => {
+            "; execution.sandbox must list its interpreter and libraries"
+        }
+        _ => "",
+    };
+    let program = if launch.is_built_in_step { "the built-in step" } else { &launch.program };
+    let reason = format!("cannot start {program}: {error}{advice}");
     let _ = error_writer.write_all(&reason.as_bytes()[..reason.len().min(ERROR_BYTES_MAX)]);
     std::process::exit(EXIT_NOT_STARTED)
 }

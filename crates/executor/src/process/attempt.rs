@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use escapement_actors::ports::{AttemptOrder, Finished, OutputStream};
 use escapement_domain::limits::STEP_RESULTS_BYTES_MAX;
+use escapement_domain::task::script::Script;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join, select};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process};
@@ -174,6 +175,11 @@ impl<'a> Attempt<'a> {
             copied = finish_copying(copying, transcript).await;
         }
         transcript.finish();
+        // A built-in step exits with 0 only if its work is done, and a retry would repeat that work.
+        if order.action.script().is_some_and(Script::is_built_in) && last == Some(GuardianMessage::Exited(0))
+        {
+            stopped = None;
+        }
         written.read_stdout(copied.as_deref(), last.as_ref(), order);
         program.explain_exit(last.as_ref(), transcript);
         let items = written.retry_items(order);

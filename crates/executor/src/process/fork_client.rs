@@ -22,11 +22,9 @@ use tokio::net::UnixStream;
 use tokio::net::unix::pipe::Receiver;
 
 use super::LauncherCommand;
-use crate::launcher::ForkRequest;
+use crate::launcher::{ForkRequest, SELF_EXE};
 use crate::user::RunAs;
 
-/// This executable, even if its file was replaced.
-const SELF_EXE: &str = "/proc/self/exe";
 /// How long a server may take to respond before it is replaced.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of servers that one request is sent to.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use escapement_actors::ports::AttemptOrder;
 use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::script::InterpreterSource;
+use escapement_domain::task::texts::JSON_INPUTS;
 
 use super::environment::{TEMP_VARIABLE, chosen_directory, environment, own_variables, search_path};
 use super::fork_client::GuardianOwner;
@@ -18,7 +19,7 @@ use super::workspace::is_set_up;
 use super::{Inner, ResolvedRules, millis};
 use crate::ATTEMPT_FILES;
 use crate::container::{Container, ContainerHandle, WORKSPACE};
-use crate::launcher::{GuardianMessage, Launch, Limits, StablePath, Wanted};
+use crate::launcher::{GuardianMessage, Launch, Limits, RUN_STEP, SELF_EXE, StablePath, Wanted};
 use crate::mask::SecretSearch;
 use crate::output::Transcript;
 use crate::test_plan::{SCRIPT_VARIABLE, splitter};
@@ -61,7 +62,9 @@ impl<'a> Program<'a> {
     ) -> Result<Self, String> {
         let (work, identity) = match &order.action {
             Action::Process(action) => {
-                let program = if action.extension.script.is_some() || is_set_up(order) {
+                let program = if action.is_built_in_step() {
+                    rules.policy.check_built_in_steps().map(|()| SELF_EXE.to_owned())?
+                } else if action.extension.script.is_some() || is_set_up(order) {
                     let own_path = action.env.get("PATH").map(String::as_str);
                     script::find_interpreter(
                         action.started_program(),
@@ -194,6 +197,7 @@ impl<'a> Program<'a> {
         let name = self.directory.file_name().and_then(|name| name.to_str());
         let mut launch = Launch {
             program: String::new(),
+            is_built_in_step: false,
             args: Vec::new(),
             env: BTreeMap::new(),
             stdin: None,
@@ -271,7 +275,11 @@ impl<'a> Program<'a> {
             launch.args.extend(["-c", r#"exec "$0" "$@""#, &action.program].map(String::from));
         }
         launch.args.extend_from_slice(&action.args);
-        if let Some(script) = &action.extension.script {
+        if let Some(step) = action.extension.script.as_ref().filter(|script| script.is_built_in()) {
+            launch.is_built_in_step = true;
+            launch.args.extend([RUN_STEP.to_owned(), step.text.clone()]);
+            launch.env.insert(JSON_INPUTS.into(), action.env.get(JSON_INPUTS).cloned().unwrap_or_default());
+        } else if let Some(script) = &action.extension.script {
             if script.interpreter == InterpreterSource::Default {
                 launch.args.extend(script::BASH_OPTIONS.map(String::from));
             }

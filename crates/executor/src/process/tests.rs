@@ -1,6 +1,7 @@
 //! Tests with real programs and guardians. This test binary acts as `escapement launch-process`.
 
 mod artifacts;
+mod built_in_steps;
 mod commits;
 mod containers;
 mod eviction;

@@ -13,6 +13,7 @@ use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::json::Json;
 use escapement_domain::task::action::{ContainerAction, HttpAction, ProcessAction};
 use escapement_domain::task::parameters::Parameter;
+use escapement_domain::task::texts::{INPUT_KEY_SEPARATOR, INPUT_PREFIX, JSON_INPUTS};
 use escapement_domain::template::run_references;
 use escapement_domain::workflow::{CheckoutOptions, Workspace};
 use escapement_security::credentials::{BASE_URL_RULE, base_reference, diverts_credentials, is_secret};
@@ -219,6 +220,9 @@ impl<'a> Substitution<'a> {
     }
 
     pub(super) fn apply_to_program(&mut self, action: &mut ProcessAction) -> Result<(), Refusal> {
+        if action.is_built_in_step() {
+            self.note_json_inputs(&mut action.env);
+        }
         for text in action.args.iter_mut().chain(action.env.values_mut()) {
             self.apply(text, Place::Argument)?;
         }
@@ -227,6 +231,23 @@ impl<'a> Substitution<'a> {
             self.apply(stdin, place)?;
         }
         self.apply_to_directory(action)
+    }
+
+    /// An element of a list or a map that is exactly one reference keeps the type of its value.
+    fn note_json_inputs(&self, env: &mut BTreeMap<String, String>) {
+        let Some(values) = self.values else { return };
+        let mut names = env.remove(JSON_INPUTS).unwrap_or_default();
+        for (name, text) in &*env {
+            if name.starts_with(INPUT_PREFIX)
+                && name.contains(INPUT_KEY_SEPARATOR)
+                && let [(range, Placeholder::Value(reference))] = &self.placeholders(text)[..]
+                && range.len() == text.len()
+                && find(*reference, values).is_ok_and(|value| !matches!(value, Json::Text(_)))
+            {
+                names.extend([" ", name]);
+            }
+        }
+        env.insert(JSON_INPUTS.to_owned(), names);
     }
 
     /// A value cannot lead out of the part of `directory` that is written, or out of the workspace.

@@ -11,7 +11,8 @@ use escapement_domain::task::action::{
 };
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::inputs;
-use escapement_domain::task::texts::References;
+use escapement_domain::task::script::{InterpreterSource, Script};
+use escapement_domain::task::texts::{JSON_INPUTS, References};
 use escapement_domain::task::trigger::Trigger;
 use serde_json::{Value, json};
 
@@ -208,4 +209,24 @@ fn a_value_stays_below_the_written_part_of_a_directory() {
             "{written} with {value}"
         );
     }
+}
+
+#[test]
+fn a_built_in_step_gets_the_type_of_a_value_that_is_exactly_one_reference() {
+    let mut step = ProcessAction::new(Script::BUILT_IN_PROGRAM);
+    for (name, value) in [
+        ("INPUT_P__number", "{{parameters.n}}"),
+        ("INPUT_P__digits", "{{parameters.a}}"),
+        ("INPUT_P__within", "{{parameters.n}}0"),
+        ("INPUT_TO__0", "{{parameters.list}}"),
+        (JSON_INPUTS, "INPUT_P__written"),
+    ] {
+        step.env.insert(name.into(), value.into());
+    }
+    step.extension.change(|it| it.script = Some(Script::new("sql", InterpreterSource::BuiltIn(Since))));
+
+    let action = substituted(Action::Process(step), Some(json!({ "n": 7, "a": "7", "list": ["x"] })));
+    let env = action.expect("substituted").env().cloned().expect("variables");
+    assert_eq!(env[JSON_INPUTS], "INPUT_P__written INPUT_P__number INPUT_TO__0");
+    assert_eq!([&env["INPUT_P__number"], &env["INPUT_TO__0"]], ["7", r#"["x"]"#]);
 }

@@ -99,6 +99,17 @@ fn a_literal_is_named_only_by_what_a_viewer_sees() {
 }
 
 #[test]
+fn the_password_of_a_database_is_masked_whatever_it_contains() {
+    for password in ["a/b", "123/abc", "p@ss/word", "a#b"] {
+        let url = format!("postgres://app:{password}@db/shop?user=a@b");
+        let mut action = program(&[], &[("INPUT_URL", &url)]);
+        assert_eq!(masked_values(&mut action)[0].1, password);
+        assert_eq!(masked(action), program(&[], &[("INPUT_URL", "postgres://***@db/shop?user=a@b")]));
+    }
+    assert_eq!(masked_values(&mut program(&["postgres://db:5432/shop?user=a@b"], &[])), []);
+}
+
+#[test]
 fn the_masks_of_earlier_releases_are_recognised() {
     for text in
         ["pg_dump --no-password *** custom", "TOKEN=*** read x)", "ssh ssh://***@h", "echo Basic *** ok"]

@@ -15,6 +15,8 @@ use crate::credentials::{is_credential_name, is_secret_header};
 /// The schemes in which a user without a password is a login. In any other it may be a token.
 const LOGIN_SCHEMES: [&str; 9] =
     ["ssh", "sftp", "ftp", "rsync", "postgres", "postgresql", "mysql", "mariadb", "smtp"];
+/// The schemes whose paths have no `@`, so that a password may contain both `/` and `@`.
+const SERVER_SCHEMES: [&str; 6] = ["postgres", "postgresql", "mysql", "mariadb", "smtp", "smtps"];
 /// The words before the credential in an `Authorization` header.
 const AUTHORIZATION_SCHEMES: [&str; 3] = ["Bearer ", "Basic ", "Token "];
 const SWITCHES: [&str; 8] = ["true", "false", "yes", "no", "on", "off", "none", "null"];
@@ -188,11 +190,16 @@ impl<'a> Scanner<'a> {
         self.at += "://".len();
         let ends_url = |it: char| it.is_whitespace() || self.is_code && matches!(it, '"' | '\'');
         let url = self.rest().split("://").next()?.split(ends_url).next()?;
-        let login = &url[..url.split('/').next()?.rfind('@').or_else(|| url.rfind('@'))?];
+        let last_at = url.split('?').next()?.rfind('@');
+        let password_end = last_at.filter(|at| SERVER_SCHEMES.contains(&scheme) && url[..*at].contains(':'));
+        let login = &url[..password_end.or(url.split('/').next()?.rfind('@')).or_else(|| url.rfind('@'))?];
 
         // A password may contain a slash, and a path an `@`.
         let is_host = |it: &str| it.split_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_ok());
-        if login.split_once(['/', '?', '#']).is_some_and(|(first, _)| !first.contains('@') && is_host(first))
+        if password_end.is_none()
+            && login
+                .split_once(['/', '?', '#'])
+                .is_some_and(|(first, _)| !first.contains('@') && is_host(first))
         {
             return None;
         }

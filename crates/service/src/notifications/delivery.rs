@@ -7,13 +7,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::incident::{IncidentRequest, Log, Outcome};
 use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
 use escapement_domain::planted::{self, Bug};
 use escapement_domain::replica::Replica;
-use futures::future::{join, join_all};
+use futures::future::join;
 
 use super::destinations::policy;
 use super::observation::Observer;
@@ -94,7 +95,7 @@ impl<'a> NotificationService<'a> {
             never = self.report_undecryptable(tenant, name) => match never {},
             never = self.watch_nodes(&caller, name) => match never {},
             never = self.keep_listing(tenant) => match never {},
-            _ = join(join_all(observers), join_all(senders)) => Ok(()),
+            _ = join(join_few(observers), join_few(senders)) => Ok(()),
         }
     }
 

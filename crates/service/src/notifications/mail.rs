@@ -1,12 +1,26 @@
 //! Sends mail through the server that the operator configured.
 
-use lettre::message::header::{ContentType, HeaderName, HeaderValue};
+use std::time::Duration;
+
+use escapement_smtp::{Profile, SmtpClient, SmtpError, headers};
+use lettre::message::header::ContentType;
 use lettre::message::{Attachment, Mailbox, MessageBuilder, MultiPart, SinglePart};
 use lettre::transport::smtp::client::Certificate;
 
 use super::message::{Message, sha256_hex};
 use super::sending::DeliveryFailure;
-use super::smtp::SmtpClient;
+
+const PROFILE: Profile = Profile {
+    // Leaves time to try a second address.
+    connect_timeout: Duration::from_secs(5),
+    command_timeout: Duration::from_secs(10),
+    content_timeout: Duration::from_secs(30),
+    server_setting: "email.server",
+    sender_setting: "email.from",
+    authorities_setting: "execution.ca_file",
+    // Released configurations may have them, and a node must still start.
+    ignores_unknown_options: true,
+};
 
 /// The largest text and the largest attachment. Encoded, they stay below the 10 MB that servers commonly
 /// accept.
@@ -55,7 +69,8 @@ impl MailServer {
         from: &str,
         authorities: Vec<Certificate>,
     ) -> Result<Self, MailServerError> {
-        let client = SmtpClient::new(url, password, authorities).map_err(MailServerError::Server)?;
+        let client =
+            SmtpClient::new(url, password, authorities, &PROFILE).map_err(MailServerError::Server)?;
         let from = from.parse().map_err(|error| MailServerError::From(format!("{error}")))?;
         Ok(Self { client, from })
     }
@@ -66,20 +81,29 @@ impl MailServer {
             address.parse().map_err(|error| DeliveryFailure::permanent(format!("{address}: {error}")))
         };
         let to = to.iter().map(parse).collect::<Result<Vec<Mailbox>, _>>()?;
-        self.client.send(&self.from.email, to, |accepted| self.compose(accepted, message)).await
+
+        let mut session = self.client.open(&self.from.email, to).await?;
+        let mut refusal = session.refusal();
+        if !session.accepted().is_empty() {
+            let mail = self.compose(session.accepted(), message)?;
+            session.send(&mail).await?;
+            if let Some(refusal) = &mut refusal {
+                refusal.message.push_str(". The other recipients were accepted");
+            }
+        }
+        session.close().await;
+        refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
     }
 
     /// Encodes the mail. lettre chooses a transfer encoding that keeps lines within SMTP's limit.
-    fn compose(&self, to: Vec<Mailbox>, message: &Message) -> Result<Vec<u8>, DeliveryFailure> {
-        let builder = MessageBuilder::new().from(self.from.clone()).subject(message.title());
-        // `Auto-Submitted` suppresses out-of-office replies, and the message id lets recipients detect
-        // duplicates.
-        let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
-        let builder = to
-            .into_iter()
-            .fold(builder, MessageBuilder::to)
+    fn compose(&self, to: &[Mailbox], message: &Message) -> Result<Vec<u8>, DeliveryFailure> {
+        let builder = MessageBuilder::new()
+            .from(self.from.clone())
+            .subject(message.title())
+            .raw_header(headers::mailboxes("To", to))
+            // The message id lets recipients detect duplicates.
             .message_id(Some(format!("<{}@{}>", sha256_hex(&message.id), self.from.email.domain())))
-            .raw_header(HeaderValue::new(automatic, "auto-generated".into()));
+            .raw_header(headers::auto_submitted());
         let mut text =
             message.render_to_fit(|detail| message.text_with(detail), |text| text.len() <= TEXT_BYTES_MAX);
         let mail = match &message.report {
@@ -98,6 +122,12 @@ impl MailServer {
             }
         };
         mail.map(|mail| mail.formatted()).map_err(|error| DeliveryFailure::permanent(error.to_string()))
+    }
+}
+
+impl From<SmtpError> for DeliveryFailure {
+    fn from(SmtpError { message, is_permanent }: SmtpError) -> Self {
+        if is_permanent { Self::permanent(message) } else { Self::temporary(message) }
     }
 }
 
@@ -129,7 +159,7 @@ mod tests {
 
     fn composed(message: &Message) -> String {
         let server = MailServer::new("smtp://mail.example", None, "a@example.com").expect("valid");
-        let mail = server.compose(vec!["b@example.com".parse().expect("valid")], message).expect("a mail");
+        let mail = server.compose(&["b@example.com".parse().expect("valid")], message).expect("a mail");
         String::from_utf8(mail).expect("text")
     }
 

@@ -28,7 +28,6 @@ mod rule;
 mod sending;
 pub(crate) mod service;
 mod signals;
-mod smtp;
 mod test_messages;
 pub(crate) mod undecryptable_channels;
 mod warnings;

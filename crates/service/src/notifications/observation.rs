@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::ExecutionId;
@@ -327,7 +328,7 @@ fn differs_only_in_cases(earlier: &str, later: &str) -> bool {
 /// last message about a task is still true.
 fn replayed(findings: Findings, tracker: &Tracker) -> Vec<Signal> {
     let (mut groups, _) = findings.close();
-    groups.sort_by_key(|group| group.event == super::rule::RECOVERED);
+    groups.shared_sort_by_key(|group| group.event == super::rule::RECOVERED);
     let kept_per_group = (SIGNALS_PER_COMMAND_MAX / groups.len().max(1)).max(1);
     let is_failing = |task| tracker.incidents().contains_key(&Subject::of_task(task, Kind::Failure));
     let mut signals = Vec::new();

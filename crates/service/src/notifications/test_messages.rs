@@ -1,9 +1,9 @@
 //! Sends a test message to every destination of a notification.
 
+use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
 use escapement_domain::incident::{Destination, IncidentRequest, Outcome};
 use escapement_security::Permission;
-use futures::future::join_all;
 
 use super::message::TEST_TITLE;
 use super::service::{no_such, notifier};
@@ -34,7 +34,7 @@ impl<'a> NotificationService<'a> {
         for (destination, channel) in routing.destinations() {
             tests.push(self.test_destination(caller, name, destination, channel));
         }
-        let results = join_all(tests).await;
+        let results = join_few(tests).await;
         self.record_accepted_tests(caller, name, &results).await?;
         summarize(&results).map_err(|reason| ServiceError::NotTaken { reason })
     }

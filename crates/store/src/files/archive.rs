@@ -8,7 +8,6 @@ use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-#[cfg(feature = "s3")]
 use super::bucket::BucketArchive;
 use super::{folder_of, list_folder};
 
@@ -46,18 +45,11 @@ impl ArchiveLocation {
     /// Opens the archive.
     ///
     /// # Errors
-    /// When this program was built without S3 support, or the environment does not configure access to the
-    /// bucket.
+    /// When the environment does not configure access to the bucket.
     pub(super) fn open(&self) -> io::Result<Arc<dyn Archive>> {
         match self {
             Self::Directory(directory) => Ok(Arc::new(DirectoryArchive(directory.clone()))),
-            #[cfg(feature = "s3")]
             Self::Bucket(bucket) => Ok(Arc::new(BucketArchive::from_environment(bucket)?)),
-            #[cfg(not(feature = "s3"))]
-            Self::Bucket(_) => {
-                let why = "this program was built without S3 support: build it with `--features s3`";
-                Err(io::Error::new(io::ErrorKind::Unsupported, why))
-            }
         }
     }
 }

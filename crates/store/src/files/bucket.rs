@@ -12,6 +12,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
+use escapement_domain::collecting::CollectTree as _;
 use futures::TryStreamExt as _;
 use object_store::aws::AmazonS3Builder;
 use object_store::path::Path as Key;
@@ -110,10 +111,8 @@ impl BucketArchive {
     ) -> io::Result<T> {
         let runtime = self.runtime.as_ref().ok_or(io::ErrorKind::NotConnected)?;
         let (sender, receiver) = mpsc::sync_channel(1);
-        runtime.spawn(async move {
-            // Fails only if the caller is gone.
-            let _ = sender.send(request.await);
-        });
+        // Sending fails only if the caller is gone.
+        runtime.spawn(futures::FutureExt::boxed(async move { drop(sender.send(request.await)) }));
         receiver.recv().map_err(io::Error::other)?.map_err(|error| match error {
             object_store::Error::NotFound { .. } => io::Error::new(io::ErrorKind::NotFound, error),
             error => io::Error::other(error),
@@ -160,7 +159,7 @@ impl Archive for BucketArchive {
         let found = found.inspect_err(|error| self.pause_listings(error))?;
         let named =
             |object: object_store::ObjectMeta| Some((object.location.filename()?.to_owned(), object.size));
-        Ok(found.into_iter().filter_map(named).collect())
+        Ok(found.into_iter().filter_map(named).collect_tree())
     }
 
     fn read(&self, file: &str, from: u64, most: usize) -> io::Result<Vec<u8>> {

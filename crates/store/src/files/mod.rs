@@ -7,7 +7,6 @@
 
 mod archive;
 mod artifacts;
-#[cfg(feature = "s3")]
 mod bucket;
 mod catalogue;
 mod conformance;

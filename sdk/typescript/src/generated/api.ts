@@ -5177,8 +5177,8 @@ export interface components {
              */
             type: "container";
             /**
-             * @description The reusable step that its script comes from: a standard one, such as `sql`, or the path of a file. A request
-             *     may then leave `script` out.
+             * @description The reusable step that its script comes from: a standard one, such as `ssh`, or the path of a file. A request
+             *     may then leave `script` out. A built-in step cannot run in a container.
              */
             uses?: string | null;
             /** @description The inputs of that step. Responses have them in `env`, as `INPUT_NAME`. */
@@ -9035,7 +9035,7 @@ export interface components {
             /** @description Directories that come first in its `PATH`. A relative one is in the workspace. */
             path?: string[];
             /**
-             * @description Its absolute path; empty with `script`.
+             * @description Its absolute path; empty with `script` or `uses`.
              * @example /usr/bin/true
              */
             program: string;
@@ -9060,8 +9060,8 @@ export interface components {
              */
             user?: string | null;
             /**
-             * @description The reusable step that its script comes from: a standard one, such as `sql`, or the path of a file. A request
-             *     may then leave `script` out.
+             * @description The reusable step that its script comes from: a standard one, such as `ssh`, or the path of a file. A request
+             *     may then leave `script` out. The built-in steps `sql`, `mail` and `copy` have no script.
              */
             uses?: string | null;
             /** @description The inputs of that step. Responses have them in `env`, as `INPUT_NAME`. */

@@ -13,6 +13,7 @@ use escapement_client::table::visible;
 use escapement_documents::tasks::{
     TaskNames, definition_json, predecessor_names, validate_without_cluster, written, written_pointer,
 };
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::expression::Expression;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
@@ -199,7 +200,7 @@ impl<'a> Adaptation<'a> {
             calls.push(manifest);
         }
         let order = sort_by_dependency(calls)?;
-        tasks.sort_by_key(|task| order.iter().position(|other| other.name == task.manifest.name));
+        tasks.shared_sort_by_key(|task| order.iter().position(|other| other.name == task.manifest.name));
         Ok(tasks)
     }
 

@@ -12,6 +12,7 @@ use escapement_client::failure::Failure;
 use escapement_client::response::{ApiResponse, WithJson};
 use escapement_client::screen::{Screen, note, or_empty};
 use escapement_client::table::{Narrow, Table, visible};
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::ExecutionId;
 use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, LogLine, Status};
@@ -319,7 +320,8 @@ impl<'a, 'out> Follower<'a, 'out> {
 
         // An empty line takes the default.
         let given = question.schemas.keys().zip(&*replies).filter(|(_, text)| !text.is_empty());
-        let values = typed_values(&question.schemas, &given.map(|(name, text)| (&**name, &**text)).collect());
+        let values =
+            typed_values(&question.schemas, &given.map(|(name, text)| (&**name, &**text)).collect_tree());
         let request = Request::post(["api", "executions", &question.approval, "approve"]);
         match self.client.execute(&request.body(format!(r#"{{"parameters":{values}}}"#))).await {
             Err(Failure::Refused(problem)) if matches!(problem.status, 404 | 409) => Ok(()),

@@ -10,6 +10,7 @@ use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{instant, note};
 use escapement_client::table::visible;
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::execution::artifact::is_path;
 use escapement_domain::json::Json;
 use escapement_domain::task::parameter_kinds::ParameterKind;
@@ -99,7 +100,7 @@ impl RecordedRun {
         let request = Request::get(["api", "executions", ""]).query("run_id", Some(&self.run.id));
         let mut all: Vec<Execution> = self.client.fetch_all(&request).await?;
         // A retry of the run has replaced the executions of earlier rounds.
-        all.sort_by_key(|execution| execution.round);
+        all.shared_sort_by_key(|execution| execution.round);
 
         let mut steps = BTreeMap::new();
         for name in names {

@@ -59,7 +59,9 @@ impl SingleStep {
             .collect();
 
         let mut steps = task.document["action"]["steps"].take();
-        let has_script = names.iter().any(|name| steps[name]["action"]["script"].is_string());
+        let has_script = names
+            .iter()
+            .any(|name| ["script", "uses"].iter().any(|it| steps[name]["action"][it].is_string()));
         let mut step = steps[name].take();
         move_environment(&mut task.document, &mut step["action"], has_script);
 

@@ -1,5 +1,6 @@
 //! Converts the `[Timer]` section: triggers, jitter, and the policies for missed and overlapping runs.
 
+use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::limits::{INTERVAL_MIN, SPAN_MAX};
 use escapement_domain::timestamp::Span;
 use serde_json::{Value, json};
@@ -81,7 +82,7 @@ pub(super) fn schedules(
         }
     }
     // Tasks keep the numbers that release 0.1.0 gave them.
-    schedules.sort_by_key(|schedule| !schedule.was_supported);
+    schedules.shared_sort_by_key(|schedule| !schedule.was_supported);
     schedules
 }
 

@@ -19,7 +19,8 @@ fn own_step() -> Value {
 #[track_caller]
 fn exported(task: &Value) -> Value {
     let definition = accepted(task);
-    assert_eq!(codec::encode(&definition)[0], 25, "{task}");
+    let format = if crate::tasks::built_in_step::is_built_in(&definition.action) { 26 } else { 25 };
+    assert_eq!(codec::encode(&definition)[0], format, "{task}");
     assert_eq!(accepted(&definition_json(&definition)), definition);
 
     let short = Value::from(minimal_fields(&definition_json(&definition), &defaults()));
@@ -112,6 +113,7 @@ fn a_copy_of_another_version_is_kept_and_reported() {
 #[test]
 fn no_standard_step_has_a_warning() {
     for (name, with) in [
+        ("copy", json!({ "from": "/a", "to": "b" })),
         ("mail", json!({ "server": "smtp://a", "from": "a@b", "to": "c@d", "subject": "s" })),
         ("python", json!({})),
         ("sql", json!({ "url": "sqlite:a", "query": "select 1" })),
@@ -237,6 +239,10 @@ fn a_task_gives_exactly_one_input_of_a_choice() {
         assert_eq!(pointers(&task), vec!["/with"; errors], "{task}");
     }
     assert_eq!(pointers(&using(json!("sql"), json!({ "url": "sqlite:a" }))), ["/with"]);
+    for (query, file, errors) in [("", "", 0), ("select 1", "", 0), ("select 1", "a.sql", 1)] {
+        let with = json!({ "url": "sqlite:a", "load": "{{parameters.day}}.csv", "table": "a", "query": query, "file": file });
+        assert_eq!(pointers(&using(json!("sql"), with)), vec!["/with"; errors]);
+    }
 
     let mut step = own_step();
     step["one_of"] = json!(["to", "text"]);

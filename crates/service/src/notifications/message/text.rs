@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::incident::ERROR_CHANGED;
 
 use super::{Detail, Message, Phase, Subject, TEST_TITLE, shortened};
@@ -47,7 +48,7 @@ impl Message {
         let distinct: BTreeSet<_> = self
             .all_subjects()
             .map(|subject| (subject.task.filter(|_| noun == "task"), &subject.name, &subject.alert_rule))
-            .collect();
+            .collect_tree();
         // A message about incidents lists all its subjects, and counts how often their problems occurred.
         if self.phase == Phase::Notice && count > self.all_subjects().count() as u64 {
             let events = if count == 2 { "event" } else { "events" };
