@@ -112,13 +112,15 @@ fn shorter_retention_frees_a_full_disk_and_work_resumes() {
     let fields = json!({ "overlap": "allow", "parameters": { "text": { "type": "string" } } });
     let jobs = format!("/api/scheduled-tasks/{}/runs", api.create_id(&with(noop("job", &manual()), fields)));
     let mut started = 1;
-    while disk.bytes_in("events").unwrap_or(0) < EVENT_BYTES {
+    while let written @ ..EVENT_BYTES = disk.bytes_in("events").unwrap_or(0) {
         let runs: Vec<_> = (started..started + 64)
             .map(|job| json!({ "parameters": { "text": incompressible(job) } }))
             .collect();
         api.post(&jobs, &json!({ "runs": runs })).expect(202);
         started += 64;
         await_successes(&api, started);
+        // One write goes into one file, and the newest file is never pruned.
+        until("the events are written", || disk.bytes_in("events") > Some(written));
     }
     cluster.terminate(1);
     let before = ["store", "events", "output"]

@@ -12,7 +12,7 @@ use crate::harness::definitions::{execution, manual, run, script, unique, with};
 use crate::harness::development::Development;
 use crate::harness::program::run_cli;
 use crate::harness::target::Target;
-use crate::harness::wait::eventually;
+use crate::harness::wait::{eventually, until};
 
 const LANDLOCK_CREATE_RULESET: i64 = 444;
 const UNSUPPORTED: &str = "cannot enforce execution.sandbox";
@@ -45,6 +45,8 @@ fn a_node_hides_its_keys_and_data_unless_its_sandbox_is_turned_off() {
         format!("ls {root}/data-1/events"),
         format!("cat /proc/{}/root{root}/master.key", cluster.node(1).pid().as_raw_nonzero()),
     ];
+    assert!(succeeds(&api, "true"));
+    until("the first events are written", || cluster.scratch_dir().join("data-1/events").exists());
     denied.iter().for_each(|line| assert!(succeeds(&api, line), "without a sandbox: {line}"));
 
     let text = fs::read_to_string(cluster.configuration()).expect("readable");
