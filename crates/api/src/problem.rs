@@ -353,6 +353,7 @@ impl From<escapement_security::Denied> for Problem {
 
 impl From<ServiceError> for Problem {
     fn from(error: ServiceError) -> Self {
+        let plain = |status, code, title| Self::new(status, code, title, error.to_string());
         match error {
             ServiceError::Denied(denied) => denied.into(),
             ServiceError::Forbidden { .. } => Self::forbidden(error.to_string()),
@@ -363,14 +364,11 @@ impl From<ServiceError> for Problem {
             | ServiceError::NoSuchCalendar { .. }
             | ServiceError::NoTaskNamed { .. }
             | ServiceError::NoSuchTenant => Self::not_found(error.to_string()),
-            ServiceError::DamagedArtifact { .. } => Self::new(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "artifact_damaged",
-                "Artifact damaged",
-                error.to_string(),
-            ),
+            ServiceError::DamagedArtifact { .. } => {
+                plain(StatusCode::INTERNAL_SERVER_ERROR, "artifact_damaged", "Artifact damaged")
+            }
             ServiceError::SeveralNamed { .. } => {
-                Self::new(StatusCode::CONFLICT, "ambiguous_name", "Ambiguous name", error.to_string())
+                plain(StatusCode::CONFLICT, "ambiguous_name", "Ambiguous name")
             }
             ServiceError::Unprepared { reason } => {
                 Self::new(StatusCode::CONFLICT, "unprepared", "Not prepared", reason)
@@ -381,13 +379,9 @@ impl From<ServiceError> for Problem {
                 ..Self::new(StatusCode::BAD_GATEWAY, "not_taken", "Delivery failed", error.to_string())
             },
             ServiceError::Invalid { faults: field_errors } => Self::invalid(field_errors),
-            ServiceError::StorageQuota { .. } => Self::new(
-                StatusCode::UNPROCESSABLE_ENTITY,
-                "quota_reached",
-                "Quota reached",
-                error.to_string(),
-            )
-            .at_pointer(""),
+            ServiceError::StorageQuota { .. } => {
+                plain(StatusCode::UNPROCESSABLE_ENTITY, "quota_reached", "Quota reached").at_pointer("")
+            }
             ServiceError::ForceRequired { ref losses } => Self {
                 errors: losses.iter().cloned().map(FieldError::from).collect(),
                 ..Self::new(
@@ -427,9 +421,7 @@ impl From<ServiceError> for Problem {
                 )
             },
             // No `Retry-After`: retrying on this node does not help.
-            ServiceError::NotMember => {
-                Self::new(StatusCode::SERVICE_UNAVAILABLE, "not_member", "Not a member", error.to_string())
-            }
+            ServiceError::NotMember => plain(StatusCode::SERVICE_UNAVAILABLE, "not_member", "Not a member"),
             ServiceError::Unknown => Self::transient(
                 "unknown_outcome",
                 "Unknown outcome",
