@@ -52,7 +52,7 @@ fn a_literal_is_masked_in_the_text_and_the_output_and_its_mask_is_recognised() {
         (r#"python -c "self.token = 'abc'""#, r#"python -c "self.token = '***'""#, "abc"),
         ("send Bearer abc123", "send Bearer ***", "abc123"),
         ("psql --no-password postgres://u:a/b@db/app", "psql --no-password postgres://***@db/app", "a/b"),
-        ("postgres://u:$e'c;r@t@db/a@b", "postgres://***@db/a@b", "$e'c;r@t"),
+        ("amqp://u:$e'c;r@t@db/a@b", "amqp://***@db/a@b", "$e'c;r@t"),
         (r#"X="$(git clone http://first@h:8/r)""#, r#"X="$(git clone http://***@h:8/r)""#, "first@h"),
     ] {
         assert_eq!(masked(script(written)), script(shown));
