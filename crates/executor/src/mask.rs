@@ -53,7 +53,7 @@ fn trimmed(value: &str) -> &str {
 impl Mask {
     /// Masks each value as a whole, each of its lines, and the long prefixes of both.
     pub(crate) fn of<'a>(values: impl IntoIterator<Item = &'a str>) -> Self {
-        let mut patterns = BTreeSet::new();
+        let mut patterns = BTreeSet::<&str>::new();
         let mut documents = BTreeSet::new();
         for value in values.into_iter().filter(|value| value.len() >= VALUE_BYTES_MIN) {
             let whole = trimmed(value);
@@ -63,6 +63,13 @@ impl Mask {
                 documents.extend(Json::parse(whole).map(|json| json.to_string()));
             }
         }
+        // SQL and CSV double a quote, and a server's error repeats the statement.
+        let mut doubled = BTreeSet::new();
+        for (quote, pair) in [('\'', "''"), ('"', "\"\"")] {
+            doubled.extend(patterns.iter().filter(|it| it.contains(quote)).map(|it| it.replace(quote, pair)));
+        }
+        patterns.extend(doubled.iter().map(String::as_str));
+
         if patterns.is_empty() {
             return Self::default();
         }

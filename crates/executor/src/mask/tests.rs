@@ -226,3 +226,11 @@ fn work_and_memory_are_linear_for_the_largest_values() {
         assert!(STEPS.take() <= 88 * text.len(), "{unit}");
     }
 }
+
+#[test]
+fn a_value_is_masked_with_the_doubled_quotes_of_sql_and_csv() {
+    let value = r#"it's-a\"key"#;
+    for text in [r#"it''s-a\"key"#, r#"it''s-a\\"key"#, r#"it's-a\""key"#] {
+        assert_eq!(masked(&[value], &format!("near <{text}>")), "near <***>");
+    }
+}

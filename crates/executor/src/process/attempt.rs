@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use escapement_actors::ports::{AttemptOrder, Finished, OutputStream};
 use escapement_domain::limits::STEP_RESULTS_BYTES_MAX;
-use escapement_domain::task::script::Script;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join, select};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process};
@@ -20,7 +19,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use super::artifacts::{Prepared, receive};
-use super::end::{Stopped, Written, end};
+use super::end::{Stopped, Written, end, forbid_retry, has_done_its_work};
 use super::eviction::{self, UsedDirectories};
 use super::fork_client::{ForkClient, GuardianProcess, IdleGuardian, KeptGuardian};
 use super::program::Program;
@@ -175,9 +174,8 @@ impl<'a> Attempt<'a> {
             copied = finish_copying(copying, transcript).await;
         }
         transcript.finish();
-        // A built-in step exits with 0 only if its work is done, and a retry would repeat that work.
-        if order.action.script().is_some_and(Script::is_built_in) && last == Some(GuardianMessage::Exited(0))
-        {
+        let is_done = has_done_its_work(order, last.as_ref());
+        if is_done {
             stopped = None;
         }
         written.read_stdout(copied.as_deref(), last.as_ref(), order);
@@ -206,6 +204,9 @@ impl<'a> Attempt<'a> {
         splitter.judge(&mut finished.end, order, transcript);
         if is_evicted || directories.are_evicted() {
             finished.end = eviction::killed(transcript);
+        }
+        if is_done {
+            forbid_retry(&mut finished.end, transcript);
         }
         self.release(program, finished.usage.map_or(0, |usage| usage.cpu_ms)).await;
         finished

@@ -3,8 +3,10 @@
 use std::ops::ControlFlow;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder};
+use escapement_domain::codec::Since;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::usage::Usage;
+use escapement_domain::task::script::Script;
 use escapement_domain::timestamp::Span;
 
 use super::super::junit::{Engine, RetryItems};
@@ -189,6 +191,21 @@ fn leftovers_message(killed: &[String]) -> String {
         "killed processes that were still running after the program exited: {named}{others}; start \
          long-lived processes another way, such as with `systemd-run`"
     )
+}
+
+/// A built-in step exits with 0 only if its work is done, and a retry would repeat that work.
+pub(super) fn has_done_its_work(order: &AttemptOrder, last: Option<&GuardianMessage>) -> bool {
+    order.action.script().is_some_and(Script::is_built_in) && last == Some(&GuardianMessage::Exited(0))
+}
+
+/// Makes a failure permanent that has followed the work of a built-in step, such as a missing artifact.
+pub(super) fn forbid_retry(end: &mut AttemptEnd, transcript: &Transcript) {
+    let note = "the step's work was done, so it is not retried";
+    if let AttemptEnd::Failed(failed) = end {
+        transcript.system(note);
+        failed.class = FailureClass::Permanent(Since);
+        failed.error = failure(failed.class, format!("{note}; {}", failed.error)).error;
+    }
 }
 
 /// Adds the likely cause to a failure: a path that the program has resolved itself does not follow the data directory.
