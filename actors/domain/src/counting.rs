@@ -56,6 +56,17 @@ impl From<Day> for RunDates {
     }
 }
 
+/// The run after which an `after` in a list of triggers has started another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// Its scheduled time.
+    pub scheduled_at: Timestamp,
+    /// That time before a manual move.
+    pub unmoved_at: Timestamp,
+    /// Whether it was started for a date.
+    pub is_backfill: bool,
+}
+
 /// What a run's start has decided about it. The later tasks of its chain and the tasks that it calls inherit this.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunRole {
@@ -68,6 +79,8 @@ pub struct RunRole {
     pub is_again: bool,
     /// Whether it is a later task of a chain whose first run is an occurrence, or was started for a date.
     pub is_dated_step: bool,
+    /// The run whose time its values have. Its own scheduled time stays that of its start, for its deadline and its lateness.
+    pub predecessor: Option<Predecessor>,
 }
 
 impl RunRole {
@@ -76,7 +89,13 @@ impl RunRole {
     pub fn of(binding: Option<&Binding>) -> Self {
         let options = BindingExtension::of(binding);
         let kind = binding.map_or(RunKind::Regular, |binding| binding.kind);
-        Self { kind, dates: options.dates, is_again: options.is_again, is_dated_step: options.is_dated_step }
+        let BindingExtension { dates, is_again, is_dated_step, predecessor, .. } = *options;
+        Self { kind, dates, is_again, is_dated_step, predecessor }
+    }
+
+    /// The scheduled time that the values of a run have.
+    pub(crate) fn time_of_values(self, scheduled_at: Timestamp) -> Timestamp {
+        self.predecessor.map_or(scheduled_at, |it| it.scheduled_at)
     }
 
     /// Records it in a binding, which is created only if that is needed.
@@ -90,6 +109,7 @@ impl RunRole {
             options.dates = self.dates;
             options.is_again = self.is_again;
             options.is_dated_step = self.is_dated_step;
+            options.predecessor = self.predecessor;
         });
     }
 

@@ -473,6 +473,7 @@ sparse! {
         dates: None,
         is_again: false,
         is_dated_step: false,
+        predecessor: None,
     }
 }
 
@@ -554,6 +555,9 @@ pub struct BindingExtension {
     /// Whether its requester has asked to repeat work.
     #[serde(with = "Since::<26>")]
     pub is_again: bool,
+    /// See [`RunRole::predecessor`](crate::counting::RunRole::predecessor).
+    #[serde(with = "Since::<26>")]
+    pub predecessor: Option<crate::counting::Predecessor>,
 }
 
 impl BindingExtension {

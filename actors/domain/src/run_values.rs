@@ -181,7 +181,7 @@ impl RunValues {
         let mut values = Self::of_task(&definition, site);
         values.id = run.id;
         values.number = run.options().number;
-        values.scheduled_at = run.scheduled_at;
+        values.scheduled_at = run.role().time_of_values(run.scheduled_at);
         values.previous_scheduled_at = replica.previous_scheduled_at(run);
         values.workspace = replica.workspace_of(open);
         values.business_dates = replica.business_dates(run, &definition);

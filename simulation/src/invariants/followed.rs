@@ -7,14 +7,17 @@
 //! show which outcomes they counted.
 //!
 //! A task with `after` in a list of triggers is a step of no run. It starts, or is skipped, for each fitting end of its predecessor.
+//! Its values have the time of a run of that predecessor.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_domain::counting::RunRole;
 use escapement_domain::event::{Event, RunEvent, SkipReason};
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::task::trigger::{AfterCondition, Trigger};
+use escapement_domain::timestamp::Timestamp;
 
 use super::run_origins::RunOrigins;
 use super::task_history::TaskHistories;
@@ -47,6 +50,8 @@ struct ListedLink {
 #[derive(Default)]
 struct ChainModel {
     listed: BTreeMap<(TenantId, TaskId), ListedLink>,
+    /// The times that the runs of each task can pass on.
+    passed_times: BTreeSet<(TaskId, Timestamp)>,
     links: BTreeMap<(TenantId, TaskId), Link>,
     runs: BTreeMap<ExecutionId, Run>,
     executions: BTreeMap<ExecutionId, (TaskId, ExecutionId)>,
@@ -61,6 +66,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     let mut model = ChainModel::default();
     for record in evidence.records.iter().filter(|record| !record.event.is_of_step()) {
         model.check_time_and_force(record);
+        model.check_passed_time(record);
         model.read_listed(record);
         model.read(record);
     }
@@ -96,6 +102,24 @@ impl ChainModel {
             _ => {}
         }
         self.origins.follow(event);
+    }
+
+    fn check_passed_time(&mut self, record: &Record) {
+        let (Event::TaskScheduled { task, execution, occurrence, binding, .. }
+        | Event::TaskSkipped { task, execution, occurrence, binding, .. }) = &record.event
+        else {
+            return;
+        };
+        let inherited = RunRole::of(binding.as_deref()).predecessor.map(|it| it.scheduled_at);
+        if let Some(link) = self.listed.get(&(record.header.tenant, *task))
+            && matches!(occurrence, Occurrence::Joined { .. })
+            && !inherited.is_some_and(|at| self.passed_times.contains(&(link.awaited, at)))
+        {
+            self.found
+                .push(format!("{execution} has the time {inherited:?}, which no run of its predecessor has"));
+        }
+        self.passed_times.insert((*task, execution.scheduled_at()));
+        self.passed_times.extend(inherited.map(|at| (*task, at)));
     }
 
     fn read_listed(&mut self, record: &Record) {

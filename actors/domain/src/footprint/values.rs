@@ -110,7 +110,8 @@ footprint! {
     BindingExtension, 160 {
         heap: key, override_reason, hosts, rollout_host, headers, given_defaults, hand_backs, shard, members;
         flat: delay, priority, is_catch_up, is_returned, number, is_exclusive, awaits_watermarks,
-            moves_watermarks, is_whole_task, overrun_token, is_corrected, dates, is_again, is_dated_step;
+            moves_watermarks, is_whole_task, overrun_token, is_corrected, dates, is_again, is_dated_step,
+            predecessor;
     }
     BackfillExtension, 64 {
         heap: given, of_schedules, positions;

@@ -95,7 +95,7 @@ impl Backfill {
     /// The role of its next instant.
     pub(super) fn next_role(&self) -> RunRole {
         let BackfillExtension { ref dates, kind, is_again, .. } = self.extension;
-        RunRole { kind, dates: dates.get(self.started()).copied(), is_again, is_dated_step: false }
+        RunRole { kind, dates: dates.get(self.started()).copied(), is_again, ..RunRole::default() }
     }
 
     /// The values of its next instant: those of the request, and then those of the instant's schedule.

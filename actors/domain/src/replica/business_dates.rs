@@ -92,7 +92,11 @@ impl Replica {
 
         let of_join = || Some(self.origin_of_run(run)?.occurrence.date()?.into());
         if let Some(dates) = run.role().dates.or_else(of_join) {
-            let dating = self.dating_definition(run.tenant, definition);
+            let own = self.dating_definition(run.tenant, definition);
+            let listed =
+                run.role().predecessor.and_then(|_| self.task(run.tenant, *own.trigger.awaited().first()?));
+            let listed = listed.and_then(|task| task.definition.open_definition().ok());
+            let dating = self.dating_definition(run.tenant, listed.as_ref().unwrap_or(&own));
             return BusinessDates::new(dates, self.business_calendar(run.tenant, &dating));
         }
 
@@ -109,11 +113,8 @@ impl Replica {
         let (date, calendar) = joined.max_by_key(|(date, _)| *date).unwrap_or_else(|| {
             let origin = self.chains.origin_of(run.occurrence);
             let own = dated_time(run.occurrence, run.scheduled_at);
-            dated(
-                run.task,
-                definition,
-                origin.map_or(own, |origin| dated_time(origin.occurrence, origin.scheduled_at)),
-            )
+            let own = origin.map_or(own, |origin| dated_time(origin.occurrence, origin.scheduled_at));
+            dated(run.task, definition, run.role().predecessor.map_or(own, |it| it.unmoved_at))
         });
         BusinessDates::new(date.into(), calendar)
     }

@@ -74,6 +74,8 @@ impl Replica {
             role = RunRole { is_dated_step: false, ..caller.role() };
         } else if let Some(date) = occurrence.date() {
             role = self.role_of_join((task.tenant, task.id), date);
+        } else if let Some(inherited) = self.chains.inherited_role(task.id, *occurrence) {
+            role = inherited;
         } else if task.rules.timing == Timing::Unscheduled && task.rules.after.is_none() {
             // Only a schedule or a predecessor can give a task a zone.
             role.dates.get_or_insert(Day::in_utc(*scheduled_at).into());

@@ -8,6 +8,7 @@ use crate::identifier::{TaskId, TenantId};
 use crate::schedule::BusinessClock;
 use crate::task::plan::Timetable;
 use crate::task::rules::Timing;
+use crate::task::state::Task;
 use crate::timestamp::Timestamp;
 
 impl Replica {
@@ -35,9 +36,21 @@ impl Replica {
         let task = self.chains.first_task_of(first.occurrence).unwrap_or(first.task);
         let task = self.task(first.tenant, task)?;
 
+        let Some(predecessor) = origin.role.predecessor else {
+            let at = dated_time(origin.occurrence, origin.scheduled_at);
+            return self.interval_start(task, at, origin.occurrence.date());
+        };
+        let date = origin.role.dates.map(|dates| dates.business);
+        let awaited = task.rules.after.as_ref().and_then(|after| after.tasks.first());
+        let root = awaited.and_then(|it| self.task(task.tenant, self.chains.graph().root(task.tenant, *it)));
+        root.into_iter().chain([task]).find_map(|it| self.interval_start(it, predecessor.unmoved_at, date))
+    }
+
+    /// The instant before a run of a task that begins chains. A join by date needs the run's `date`.
+    fn interval_start(&self, task: &Task, at: Timestamp, date: Option<Day>) -> Option<Timestamp> {
         if task.rules.chained().is_some() {
             // A join by date covers the intervals of all of its schedules. One by order has no occurrence.
-            let date = origin.occurrence.date().filter(|_| task.definition.joins_by_date())?;
+            let date = date.filter(|_| task.definition.joins_by_date())?;
             let timetables = self.first_timetables(task.tenant, task.id);
             return timetables.filter_map(|it| it.last_allowed_before(it.span_of(date).0)).min();
         }
@@ -45,6 +58,6 @@ impl Replica {
             return None;
         }
         let timetable = Timetable::of(task, self.calendars().named_by(task)).ok()?;
-        timetable.last_allowed_before(dated_time(origin.occurrence, origin.scheduled_at))
+        timetable.last_allowed_before(at)
     }
 }

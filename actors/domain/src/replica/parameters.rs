@@ -153,20 +153,23 @@ impl Replica {
     /// The cause of the execution that an event opens, with its scheduled time.
     fn parsed_cause(&self, task: &Task, event: &Event, work: &mut usize) -> Json {
         let mut cause = Json::Object([].into());
-        let (text, scheduled_at) = match event {
-            Event::TaskReopened { cause, scheduled_at, .. } => {
-                (cause.as_ref().and_then(Sealed::text).map(str::to_owned), scheduled_at)
+        let (text, scheduled_at, binding) = match event {
+            Event::TaskReopened { cause, scheduled_at, binding, .. } => {
+                (cause.as_ref().and_then(Sealed::text).map(str::to_owned), scheduled_at, binding)
             }
-            Event::TaskScheduled { execution, occurrence, scheduled_at, .. }
-            | Event::TaskSkipped { execution, occurrence, scheduled_at, .. } => {
-                (self.cause_of_occurrence(task.id, &task.rules, *execution, *occurrence), scheduled_at)
-            }
+            Event::TaskScheduled { execution, occurrence, scheduled_at, binding, .. }
+            | Event::TaskSkipped { execution, occurrence, scheduled_at, binding, .. } => (
+                self.cause_of_occurrence(task.id, &task.rules, *execution, *occurrence),
+                scheduled_at,
+                binding,
+            ),
             _ => return cause,
         };
 
         *work += JSON_BYTE_COST * text.as_ref().map_or(0, String::len);
         cause = text.as_deref().and_then(Json::parse).unwrap_or(cause);
         if let Json::Object(fields) = &mut cause {
+            let scheduled_at = RunRole::of(binding.as_deref()).time_of_values(*scheduled_at);
             fields.insert("scheduled_at".into(), Json::Text(scheduled_at.to_string()));
         }
         cause

@@ -60,7 +60,8 @@ impl Replica {
         run: RunIdentity<'_>,
         work: &mut usize,
     ) -> Option<Json> {
-        let RunIdentity { id, scheduled_at, binding, .. } = run;
+        let RunIdentity { id, binding, .. } = run;
+        let scheduled_at = RunRole::of(binding).time_of_values(run.scheduled_at);
         let mut offsets = Some(definition.extension.offsets.clone()?);
         *work += VALUES_COST;
 
@@ -106,7 +107,8 @@ impl Replica {
         let by_zone = || {
             let offsets =
                 offsets_of(definition).filter(|_| !matches!(definition.trigger, Trigger::After { .. }))?;
-            let face = offsets.face(dated_time(run.occurrence, run.scheduled_at));
+            let inherited = RunRole::of(run.binding).predecessor.map(|it| it.unmoved_at);
+            let face = offsets.face(inherited.unwrap_or(dated_time(run.occurrence, run.scheduled_at)));
             Some(Day::in_utc(Timestamp(face.0 - i64::from(definition.day_starts_at()) * 1_000)).into())
         };
         let dates = RunRole::of(run.binding).dates.or_else(by_zone)?;

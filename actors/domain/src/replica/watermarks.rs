@@ -91,6 +91,7 @@ impl Replica {
             | Event::TaskSkipped { occurrence, binding, .. } => {
                 !matches!(occurrence, Occurrence::Backfill { .. })
                     && !self.chains.is_backfill_step(*occurrence)
+                    && BindingExtension::of(binding.as_deref()).predecessor.is_none_or(|it| !it.is_backfill)
                     && !binding.as_ref().is_some_and(|binding| self.is_called_by_backfill(binding))
             }
             Event::TaskReopened { execution, binding, .. } => {

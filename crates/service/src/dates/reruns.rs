@@ -69,8 +69,11 @@ impl<'a> DateService<'a> {
         self.check_age(&first, request)?;
         self.await_history(caller.consistency).await?;
 
-        let entries =
-            self.deps.machine.read(|replica| replica.rerun_list(first.tenant, first.id, date, is_downstream));
+        let (entries, own_count) = self.deps.machine.read(|replica| {
+            let own = replica.rerun_list(first.tenant, first.id, date, is_downstream);
+            let followers = replica.rerun_followers(first.tenant, &own);
+            ([&own[..], &followers].concat(), own.len())
+        });
         if entries.len() > RERUN_TASKS_MAX {
             return Err(Rejection::TooMany {
                 what: "tasks in one rerun".into(),
@@ -89,6 +92,10 @@ impl<'a> DateService<'a> {
                 invalid("/downstream", "a task that you cannot see would run again too".into())
             })?;
             let name = caller.name_in(&task.definition.open_definition()?).to_owned();
+            if listed.len() >= own_count {
+                listed.push(ListedRerun { name, entry, parameters: None });
+                continue;
+            }
             if !entry.is_chained {
                 caller.may_start(Way::Manual, &task)?;
             } else if task.phase() == Phase::Paused
@@ -105,7 +112,7 @@ impl<'a> DateService<'a> {
         }
 
         let Some(confirmed) = &request.confirmed else { return Ok(listed) };
-        if !confirmed.iter().eq(starts.iter().map(|start| &start.task)) {
+        if !confirmed.iter().eq(listed.iter().map(|it| &it.entry.task)) {
             return Err(Rejection::from(RerunRejection::ListChanged).into());
         }
         let rerun = DateRequest::Rerun(Rerun { date, is_downstream, starts });

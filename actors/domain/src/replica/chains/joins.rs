@@ -4,13 +4,57 @@
 //! schedule comes round first, the old outcomes must go. Otherwise the next success would be paired with them,
 //! and every later one with the previous period's.
 
+use crate::by_date::{RERUN_TASKS_MAX, RerunEntry};
 use crate::event::RunOrigin;
-use crate::execution::state::Occurrence;
+use crate::execution::state::{Occurrence, Status};
 use crate::identifier::{TaskId, TenantId};
 use crate::replica::Replica;
 use crate::task::state::{Phase, Task};
+use crate::task::trigger::AfterCondition;
 
 impl Replica {
+    /// The tasks that the successes of a [rerun](Self::rerun_list) start besides: joins by order, tasks with `after` in a
+    /// list of triggers, and their chains. Their runs are no occurrences, so the rerun withdraws none of their results.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rerun_followers(&self, tenant: TenantId, entries: &[RerunEntry]) -> Vec<RerunEntry> {
+        let graph = &self.chains.graph;
+        let mut running = Vec::from_iter(entries.iter().map(|entry| entry.task));
+        let mut followers = Vec::new();
+        let mut position = 0;
+        while position < running.len() && running.len() <= RERUN_TASKS_MAX {
+            for next in graph.successors(tenant, running[position]) {
+                let Some((task, after)) = self.task(tenant, next).zip(graph.after(tenant, next)) else {
+                    continue;
+                };
+                let added = &running[entries.len()..];
+                let has_ended = |awaited: &TaskId| {
+                    let end = self.chains.uncounted.get(&(tenant, next)).and_then(|ends| ends.get(awaited));
+                    end.is_some_and(|it| {
+                        it.status == Status::Succeeded || after.condition == AfterCondition::AllDone
+                    })
+                };
+                let is_reached = if graph.joins(tenant, next) {
+                    !graph.joins_by_date(tenant, next)
+                        && after.tasks.iter().all(|it| running.contains(it) || has_ended(it))
+                } else {
+                    after.tasks.iter().all(|it| added.contains(it))
+                };
+                let can_start = after.condition != AfterCondition::AnyFailed
+                    && (task.phase() == Phase::Active || self.is_held(task));
+
+                if is_reached && can_start && !added.contains(&next) {
+                    let mut entry = RerunEntry { task: next, needs: [].into(), is_chained: true };
+                    entry.needs.extend(after.tasks.iter().filter(|it| running.contains(it)));
+                    followers.push(entry);
+                    running.push(next);
+                }
+            }
+            position += 1;
+        }
+        followers
+    }
+
     /// Drops the outcomes that a new outcome of `task` makes stale. `own` is set if it begins its run.
     pub(in crate::replica) fn expire_join_outcomes(
         &mut self,

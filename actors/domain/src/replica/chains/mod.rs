@@ -31,6 +31,7 @@ use super::Replica;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::collecting::CollectTree as _;
+use crate::counting::RunRole;
 use crate::event::{RunEvent, RunOrigin};
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::footprint::{Counted, Tally, account};
@@ -100,6 +101,11 @@ impl Chains {
     pub(super) fn origin_of(&self, occurrence: Occurrence) -> Option<RunOrigin> {
         let Occurrence::After { run, .. } = occurrence else { return None };
         self.runs.get(&run)?.origin
+    }
+
+    /// The role of a due run, if an `after` in a list of triggers starts it.
+    pub(super) fn inherited_role(&self, task: TaskId, occurrence: Occurrence) -> Option<RunRole> {
+        self.due.get(&(occurrence, task))?.role
     }
 
     /// Whether an occurrence is a step of a run of a backfill.

@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 use super::Chains;
 use super::condition::{Unmet, verdict};
 use crate::codec::Since;
+use crate::counting::{Predecessor, RunRole};
 use crate::event::{EndedStep, RunEvent, RunOrigin, SkipReason};
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::footprint::{Tally, footprint};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::{self, Bug};
 use crate::replica::accounts::{RUN_BYTES, VALUE_BYTES, size_of_value};
+use crate::replica::business_dates::dated_time;
 use crate::task::rules::After;
 use crate::task::sealed::Sealed;
 use crate::task::trigger::AfterCondition;
@@ -98,12 +100,16 @@ pub(super) struct DueStep {
     /// Who caused those outcomes.
     #[serde(with = "Since::<23>")]
     pub(super) requesters: BTreeSet<Arc<str>>,
+    /// What it inherits from the last of those outcomes, if its `after` is in a list of triggers.
+    #[serde(with = "Since::<26>")]
+    pub(super) role: Option<RunRole>,
 }
 
 footprint! {
     DueStep, 112 {
         tenant: tenant;
         heap: unmet, correlation_id, causes, requesters;
+        flat: role;
     }
 }
 
@@ -124,6 +130,21 @@ struct OutcomeContext<'a> {
     sequence: u64,
     correlation_id: &'a Arc<str>,
     requesters: &'a BTreeSet<Arc<str>>,
+    origin: Option<RunOrigin>,
+}
+
+impl OutcomeContext<'_> {
+    /// The role of a run that follows it through an `after` in a list of triggers.
+    fn passed_role(&self) -> RunRole {
+        let role = self.origin.map(|origin| origin.role).unwrap_or_default();
+        let scheduled_at = self.end.execution.scheduled_at();
+        let own = Predecessor {
+            scheduled_at,
+            unmoved_at: self.origin.map_or(scheduled_at, |it| dated_time(it.occurrence, scheduled_at)),
+            is_backfill: self.origin.is_some_and(|origin| origin.backfill().is_some()),
+        };
+        RunRole { dates: role.dates, predecessor: role.predecessor.or(Some(own)), ..RunRole::default() }
+    }
 }
 
 impl Run {
@@ -306,6 +327,7 @@ impl Chains {
             sequence: record.sequence,
             correlation_id: &correlation_id,
             requesters: &requesters,
+            origin: run.origin,
         };
         let followers = Vec::from_iter(
             self.graph.successors(tenant, task).filter(|it| !self.graph.joins_by_date(tenant, *it)),
@@ -331,8 +353,14 @@ impl Chains {
         }
         let Some(unmet) = self.graph.after(tenant, task).and_then(|after| run.verdict(after)) else { return };
         let correlation_id = run.correlation_id.clone();
-        let due =
-            DueStep { tenant, unmet, correlation_id, causes: BTreeMap::new(), requesters: BTreeSet::new() };
+        let due = DueStep {
+            tenant,
+            unmet,
+            correlation_id,
+            causes: BTreeMap::new(),
+            requesters: BTreeSet::new(),
+            role: None,
+        };
         let key = (Occurrence::After { run: id, round: run.round }, task);
         // A step that is already due keeps its decision.
         if !self.due.contains_key(&key) {
@@ -368,7 +396,8 @@ impl Chains {
         let correlation_id = report.correlation_id.clone();
         let mut requesters = self.join_requesters.remove(&key).unwrap_or_default();
         requesters.extend(report.requesters.iter().cloned());
-        let due = DueStep { tenant: report.tenant, unmet: None, correlation_id, causes, requesters };
+        let role = after.is_listed.then(|| report.passed_role());
+        let due = DueStep { tenant: report.tenant, unmet: None, correlation_id, causes, requesters, role };
         self.due.insert((Occurrence::Joined { end: report.sequence }, task), due);
     }
 
@@ -382,8 +411,8 @@ impl Chains {
     ) {
         let latest = causes.values().map(|cause| cause.execution).max();
         let correlation_id = latest.map(|id| id.to_string().into()).unwrap_or_default();
-        self.due
-            .insert((occurrence, task), DueStep { tenant, unmet: None, correlation_id, causes, requesters });
+        let due = DueStep { tenant, unmet: None, correlation_id, causes, requesters, role: None };
+        self.due.insert((occurrence, task), due);
     }
 
     /// Applies a manual action on a run. `open` is the run's first execution, if it is open.
