@@ -114,6 +114,21 @@ fn the_command_line_decides_by_task_or_run_unless_that_is_ambiguous() {
 }
 
 #[test]
+fn the_command_line_shows_approved_numbers_as_they_were_given() {
+    let development = Development::start();
+    let api = development.api();
+    let task = gated(&json!({ "parameters": { "fee": { "type": "number" }, "sum": { "type": "number" } } }));
+    let id = text(&await_approval(&api, &run(&api, &api.create_id(&task))), "id");
+    let approve = ["approve", &id, "--param", "fee=120.50", "--param", "sum=12345678901234567.89"];
+    run_cli(&api, &approve, None).expect(0);
+
+    for output in ["table", "json"] {
+        let shown = run_cli(&api, &["approval", "show", &id, "-o", output], None).expect(0).out;
+        assert!(shown.contains("120.50") && shown.contains("12345678901234567.89"), "{shown}");
+    }
+}
+
+#[test]
 fn the_command_line_shows_the_run_and_the_description_of_an_approval() {
     let development = Development::start();
     let api = development.api();

@@ -12,13 +12,16 @@ use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json::{self, ValidationError};
 use escapement_responses::holds::TaskWithHold;
 use escapement_service::workflows::approval_input::decision;
-use escapement_service::workflows::approvals::{ApprovalReview, ReviewedArtifact};
+use escapement_service::workflows::approvals::{
+    ApprovalError, ApprovalReview, RecordedDecision, ReviewedArtifact,
+};
 use escapement_service::{Caller, Consistency, ServiceError};
 use serde_json::value::RawValue;
 
 use super::execution_list::value_excerpts;
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, PageError, Visitor, see_other};
+use super::notice::Notice;
 use super::paging::{ROWS_MAX, excerpt, first_row, shrunk};
 use super::run_form::{Entries, ParameterInput, entered_values, entry};
 use super::runs::narrowed_hosts;
@@ -163,7 +166,10 @@ async fn review_page(visitor: Visitor, entered: &Entries, mut errors: Vec<Valida
     let review = match review {
         // The link in a notification outlives the approval.
         Err(ServiceError::Rejected(Rejection::Workflow(WorkflowRejection::NoApproval, _))) => {
-            return back_to_run(&visitor).await;
+            if !entered.is_empty() {
+                return not_recorded(&visitor).await;
+            }
+            return Ok(see_other(&run_page(&visitor).await?.0));
         }
         review => review?,
     };
@@ -256,7 +262,13 @@ async fn decide(visitor: Visitor, entered: Entries, is_granted: bool) -> Page {
     let body = Json::Object(body).to_string();
     let errors = match decision(Some(json::parse(body.as_bytes()).map_err(Problem::from)?)) {
         Ok(input) => match workflows.decide_approval(&visitor.caller, id, is_granted, input).await {
-            Ok(_) => return back_to_run(&visitor).await,
+            Ok(recorded) if !recorded.is_repeated => return Ok(see_other(&run_page(&visitor).await?.0)),
+            // A repeated submission of one form gets its first response, so this comes from another page.
+            Ok(_)
+            | Err(
+                ServiceError::Approval(ApprovalError::Decided(_))
+                | ServiceError::Rejected(Rejection::Workflow(WorkflowRejection::NoApproval, _)),
+            ) => return not_recorded(&visitor).await,
             Err(ServiceError::Invalid { faults }) => faults,
             Err(error) => return Err(error.into()),
         },
@@ -268,12 +280,24 @@ async fn decide(visitor: Visitor, entered: Entries, is_granted: bool) -> Page {
     review_page(visitor, &entered, errors).await
 }
 
-async fn back_to_run(visitor: &Visitor) -> Page {
-    let row = visitor
-        .call
-        .service
-        .execution_service()
-        .execution(&visitor.caller, visitor.call.execution()?)
-        .await?;
-    Ok(see_other(&format!("/executions/{}", if row.id.is_step() { row.run() } else { row.id })))
+/// The path of the approval's run, and the decision that the approval has.
+async fn run_page(visitor: &Visitor) -> Result<(String, Option<RecordedDecision>), PageError> {
+    let executions = visitor.call.service.execution_service();
+    let row = executions.execution(&visitor.caller, visitor.call.execution()?).await?;
+    let path = format!("/executions/{}", if row.id.is_step() { row.run() } else { row.id });
+    Ok((path, RecordedDecision::of(&row)))
+}
+
+/// Responds to a decision that came too late. The notice is on the run's page, because the approval no longer has one.
+async fn not_recorded(visitor: &Visitor) -> Page {
+    let (path, recorded) = run_page(visitor).await?;
+    let reason = match recorded {
+        Some(RecordedDecision { decision, approver, decided_at, parameters, .. }) => {
+            let values = parameters.map(|it| format!(", with {}", excerpt(it.get().to_owned())));
+            let at = visitor.zone.localize(&decided_at);
+            format!("This step was already {decision} by {approver} at {at}{}.", values.unwrap_or_default())
+        }
+        None => "This step no longer waits for a decision.".to_owned(),
+    };
+    Ok(Notice::new("Your decision was not recorded", vec![reason]).show_on(&path, visitor.call.request()))
 }

@@ -77,6 +77,7 @@ pub(crate) fn result_of_program(text: &str, bytes_max: usize, is_script: bool) -
 }
 
 /// Converts a program's standard output to its result. As in a shell's `$(…)`, the line breaks at its end are dropped.
+/// The result is a string unless it is a JSON object or array, so that the type of a hash does not depend on its digits.
 ///
 /// # Errors
 /// A message, without any of the output, if that is too long or is not text.
@@ -88,9 +89,11 @@ pub(crate) fn result_of_stdout(bytes: &[u8], bytes_max: usize) -> Result<String,
     }
     let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8; encode it, such as with `base64`")?;
 
-    let is_document = text.trim_start().starts_with(['{', '[']) && json::parse(bytes).is_ok();
-    let value = if is_document { text.trim() } else { text.trim_end_matches(['\n', '\r']) };
-    result_of_file(&crate::script::typed(value), bytes_max)
+    let value = match json::parse(bytes) {
+        Ok(document) if text.trim_start().starts_with(['{', '[']) => document.compact(),
+        _ => escapement_domain::json::quoted(text.trim_end_matches(['\n', '\r'])),
+    };
+    result_of_file(&value, bytes_max)
 }
 
 /// The error message for a list that is too large.

@@ -247,7 +247,7 @@ pub(crate) fn result_json(text: &str) -> Result<String, String> {
 }
 
 /// A value as JSON text. It is a string unless it would be written back as the same text, apart from spaces between its parts.
-pub(crate) fn typed(value: &str) -> String {
+fn typed(value: &str) -> String {
     let node = json::parse(value.as_bytes()).ok().filter(|node| match node.shape() {
         Shape::Text => false,
         Shape::Number => value.parse::<serde_json::Number>().is_ok_and(|number| number.to_string() == value),

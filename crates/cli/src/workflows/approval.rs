@@ -17,6 +17,7 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::json::{Json, quoted};
 use escapement_domain::record::Hash;
+use escapement_domain::template::as_text;
 use escapement_domain::test_history::RESULTS_PATH;
 use escapement_responses::List;
 use escapement_responses::execution_extension::ExecutionExtension;
@@ -122,12 +123,17 @@ fn parse_digest(text: &str) -> Result<Hash, String> {
 
 impl ApprovalName {
     /// The last decision on the step or in the run that it selects, or in its task's latest run, with the step's execution.
-    async fn last_decision(&self, client: &Client) -> Option<(ApprovalDecision, Value)> {
-        let fetch = async |path: [&str; 3]| client.fetch::<Value>(&Request::get(path)).await.ok();
+    async fn last_decision(&self, client: &Client) -> Option<(ApprovalDecision, Json)> {
+        // A `Value` would round and respell numbers.
+        let fetch = async |id: &str| {
+            Json::parse(
+                client.fetch::<Box<RawValue>>(&Request::get(["api", "executions", id])).await.ok()?.get(),
+            )
+        };
         let id = self.target.to_string().parse::<ExecutionRef>().ok()?.find(client).await.ok()?;
         let mut steps = vec![(String::new(), id.to_string())];
         if !id.is_step() {
-            let run = fetch(["api", "runs", &id.to_string()]).await?;
+            let run: Value = client.fetch(&Request::get(["api", "runs", &id.to_string()])).await.ok()?;
             let selected = run["steps"].as_array()?.iter().filter(|it| {
                 it["matrix"].is_null() && self.step.as_ref().is_none_or(|step| it["name"] == **step)
             });
@@ -139,15 +145,15 @@ impl ApprovalName {
             steps.sort();
         }
         for (_, id) in steps.into_iter().rev() {
-            let mut execution = fetch(["api", "executions", &id]).await?;
-            if execution["attempt"] == 0 && execution["result"].is_object() {
-                execution["result"]["execution_id"] = id.into();
-                if let Ok(decision) = serde_json::from_str(&execution["result"].to_string()) {
-                    let run =
-                        fetch(["api", "executions", execution["run_id"].as_str().unwrap_or_default()]).await;
-                    execution["parameters"] = run.map(|mut run| run["parameters"].take()).unwrap_or_default();
-                    return Some((decision, execution));
-                }
+            let mut execution = fetch(&id).await?;
+            if text_of(&execution, "attempt") == "0"
+                && execution.put("/result/execution_id", Json::Text(id)).is_ok()
+                && let Ok(decision) = serde_json::from_str(&execution.field("result")?.to_string())
+            {
+                let run = fetch(&text_of(&execution, "run_id")).await;
+                let parameters = run.and_then(|run| run.field("parameters").cloned());
+                execution.put("/parameters", parameters.unwrap_or_else(Json::null)).ok()?;
+                return Some((decision, execution));
             }
         }
         None
@@ -226,14 +232,16 @@ impl ApprovalCommand {
                 };
                 match screen.output {
                     Output::Json => {
-                        let mut document = json!(decision);
+                        let fields = serde_json::to_string(&decision).unwrap_or_default();
                         // As while it waits.
-                        document["id"] = document["execution_id"].clone();
-                        screen.line(&document.to_string())
+                        screen.line(&fields.replacen(
+                            '{',
+                            &format!(r#"{{"id":{},"#, quoted(&decision.execution_id)),
+                            1,
+                        ))
                     }
                     Output::Table => {
-                        let hosts =
-                            narrowed_hosts(execution["run_id"].as_str().unwrap_or_default(), client).await;
+                        let hosts = narrowed_hosts(&text_of(&execution, "run_id"), client).await;
                         screen.formatted(&decision_sheet(&decision, &execution, &hosts, screen.zone))
                     }
                 }
@@ -323,12 +331,17 @@ pub(crate) fn asked_schemas(approval: &Approval) -> BTreeMap<String, Value> {
 }
 
 /// One line about a parameter that an approval asks for.
-pub(crate) fn asked_line(name: &str, schema: &Value) -> String {
-    let choices =
-        schema["enum"].as_array().map(|all| Vec::from_iter(all.iter().map(Value::to_string)).join(" or "));
-    let allowed = choices.or_else(|| schema["type"].as_str().map(str::to_owned));
-    let default = schema.get("default").map_or_else(|| "required".into(), |value| format!("default {value}"));
-    let description = schema["description"].as_str().map(|text| format!(": {text}")).unwrap_or_default();
+pub(crate) fn asked_line(name: &str, schema: &str) -> String {
+    let schema = Json::parse(schema).unwrap_or_else(Json::null);
+    let allowed = match (schema.field("enum"), schema.field("type")) {
+        (Some(Json::List(all)), _) => Some(Vec::from_iter(all.iter().map(Json::to_string)).join(" or ")),
+        (_, Some(Json::Text(kind))) => Some(kind.clone()),
+        _ => None,
+    };
+    let default =
+        schema.field("default").map_or_else(|| "required".into(), |value| format!("default {value}"));
+    let description =
+        schema.field("description").map(|text| format!(": {}", as_text(text))).unwrap_or_default();
     format!("{name} ({}{default}){description}", allowed.map(|it| it + ", ").unwrap_or_default())
 }
 
@@ -429,15 +442,22 @@ fn table(approvals: &[Approval], zone: Zone) -> String {
     table.to_string()
 }
 
-fn decision_sheet(decided: &ApprovalDecision, execution: &Value, hosts: &str, zone: Zone) -> String {
+/// A field as text; empty if it is missing.
+fn text_of(object: &Json, field: &str) -> String {
+    object.field(field).map(|value| as_text(value).into_owned()).unwrap_or_default()
+}
+
+fn decision_sheet(decided: &ApprovalDecision, execution: &Json, hosts: &str, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("id", &decided.execution_id);
     for (label, field) in [("task", "task_name"), ("run", "run_id"), ("step", "step")] {
-        sheet.line(label, execution[field].as_str().unwrap_or_default());
+        sheet.line(label, text_of(execution, field));
     }
     sheet.line("narrowed to", hosts);
-    for (name, value) in execution["parameters"].as_object().into_iter().flatten() {
-        sheet.line("parameter", format!("{name} = {value}"));
+    if let Some(Json::Object(parameters)) = execution.field("parameters") {
+        for (name, value) in parameters {
+            sheet.line("parameter", format!("{name} = {value}"));
+        }
     }
     sheet.line("decision", format!("{} by {}", decided.decision, decided.approver));
     for (name, value) in given_values(decided) {
@@ -512,8 +532,8 @@ fn sheet(approval: &Approval, tests: &str, hosts: &str, zone: Zone) -> String {
     for (name, value) in parameters(approval) {
         sheet.line("parameter", format!("{name} = {value}"));
     }
-    for (name, schema) in asked_schemas(approval) {
-        sheet.line("asks for", asked_line(&name, &schema));
+    for (name, schema) in &approval.asks_for {
+        sheet.line("asks for", asked_line(name, schema.get()));
     }
     sheet.line("tests", tests);
     sheet.line("digest", &approval.digest);

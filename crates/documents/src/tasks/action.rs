@@ -117,7 +117,7 @@ pub(crate) enum Action {
         /// The path or glob pattern of the program's `JUnit` XML reports, relative to its working directory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         junit: Option<String>,
-        /// With `stdout`, its standard output is its result: JSON, or else text without the final line breaks. Default: `file`.
+        /// With `stdout`, its standard output is its result: a JSON object or array, or else a string without the final line breaks. Default: `file`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         result: Option<ResultSource>,
         /// The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation.
@@ -201,7 +201,7 @@ pub(crate) enum Action {
         /// The path or glob pattern of the container's `JUnit` XML reports, relative to the same directory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         junit: Option<String>,
-        /// With `stdout`, its standard output is its result: JSON, or else text without the final line breaks. Default: `file`.
+        /// With `stdout`, its standard output is its result: a JSON object or array, or else a string without the final line breaks. Default: `file`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         result: Option<ResultSource>,
         /// The time between SIGTERM and SIGKILL, at most `1h`. Default: `2s` after a timeout, `10s` after a cancellation.

@@ -159,6 +159,22 @@ fn with_defaults(declared: &BTreeMap<String, Parameter>, given: Option<&str>) ->
     Ok(all)
 }
 
+/// Refuses a name that the task has too. Its variable `PARAM_…` would have the task's value, whatever the approver gives.
+pub(super) fn check_names(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
+    for (place, step) in placed_steps(task, definition.action.steps()) {
+        for name in step.approval().into_iter().flat_map(|it| it.parameters.keys()) {
+            if let Some(shared) = definition.parameters.keys().find(|it| it.eq_ignore_ascii_case(name)) {
+                let detail = format!(
+                    "the task has the parameter `{shared}` too, and the approver's value would not replace it; rename \
+                     or remove one of them. Later steps read this one as `steps.{}.result.parameters.NAME`",
+                    step.name
+                );
+                errors.add(format!("{place}/approval/parameters/{}", escaped(name)), detail);
+            }
+        }
+    }
+}
+
 /// Refuses each reference to a field that the result of an approval with parameters never has.
 pub(super) fn check_readers(definition: &mut Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
     let mut asked: BTreeMap<String, Vec<String>> = BTreeMap::new();

@@ -1,6 +1,6 @@
 //! Refuses conditions that never hold, and approvals whose condition would skip the rest of the run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use escapement_domain::json::Json;
 use escapement_domain::task::definition::Definition;
@@ -30,6 +30,7 @@ pub(super) fn check(
             let is_equality =
                 read.source == Source::Pointer || equalities.iter().flatten().any(|it| *it == compared);
             mismatch(definition, &compared.0, &compared.1, is_equality)
+                .or_else(|| stdout_mismatch(steps, &compared.0, &compared.1))
         });
         let skipping = if unread.has(&["if", "when", "needs"]) { None } else { of_approval(step, steps) };
         // The first two name the faulty operand, also where the rest of the condition can be true.
@@ -50,30 +51,70 @@ pub(super) fn check(
     }
 }
 
+/// The parameter of the task or of an approval that a path begins with, and the part of the path that leads to it.
+fn declared<'a>(definition: &'a Definition, path: &'a [String]) -> Option<(&'a Parameter, &'a [String])> {
+    match path {
+        [root, name, ..] if root == "parameters" => Some((definition.parameters.get(name)?, &path[..2])),
+        [root, step, result, field, name, ..]
+            if root == "steps" && result == "result" && field == "parameters" =>
+        {
+            let approval = definition.action.steps().iter().find(|it| it.name == *step)?.approval()?;
+            Some((approval.parameters.get(name)?, &path[..5]))
+        }
+        _ => None,
+    }
+}
+
+/// The name and the schema of the parameter whose whole value a path reads.
+fn schema_at<'a>(definition: &Definition, path: &'a [String]) -> Option<(&'a String, Json)> {
+    let (parameter, _) = declared(definition, path).filter(|(_, own)| own.len() == path.len())?;
+    Some((path.last()?, Json::parse(&parameter.schema)?))
+}
+
+/// Describes a comparison of a step's standard output with a number or a boolean.
+fn stdout_mismatch(steps: &[Step], path: &[String], value: &Json) -> Option<String> {
+    let [root, name, field] = path else { return None };
+    let step = steps.iter().find(|it| root == "steps" && it.name == *name && field == "result")?;
+    let is_ruled_out =
+        step.action()?.extension().has_stdout_result && matches!(value, Json::Plain(it) if it != "null");
+    is_ruled_out.then(|| {
+        format!(
+            "the standard output of `{name}` is a string, so it cannot be compared with {}; write the value in quotes, \
+             or print an object such as `{{\"count\": 42}}` and read `steps.{name}.result.count`",
+            shown(&value.to_string())
+        )
+    })
+}
+
 /// Describes an expression that reads only parameters with a fixed set of values, and is true for none of them.
 fn never_true(definition: &Definition, step: &Step) -> Option<String> {
     let expression = step.extension.expression.as_ref()?;
-    let mut names = BTreeSet::new();
-    for path in expression.paths() {
-        names.insert(path.get(1).filter(|_| path[0] == "parameters")?.clone());
+    let paths = expression.paths();
+    let mut read = BTreeMap::new();
+    for path in &paths {
+        let (parameter, path) = declared(definition, path)?;
+        read.insert(path, parameter);
     }
     // A constant `false` turns a step off on purpose.
-    if names.is_empty() {
+    if read.is_empty() {
         return None;
     }
 
-    let mut combinations = vec![BTreeMap::new()];
+    let mut combinations = vec![Json::Object(BTreeMap::new())];
     let mut ranges = Vec::new();
-    for name in names {
-        let values = possible_values(definition.parameters.get(name.as_str())?)?;
+    for (path, parameter) in read {
+        let (name, parents) = path.split_last()?;
+        let values = possible_values(parameter)?;
         if combinations.len() * values.len() > COMBINATIONS_MAX {
             return None;
         }
         let mut extended = Vec::new();
         for combination in &combinations {
-            for value in &values {
-                let mut combination: BTreeMap<String, Json> = combination.clone();
-                combination.insert(name.clone(), value.clone());
+            // An approval that was skipped has no values.
+            let missing = (path[0] == "steps").then_some(None);
+            for value in values.iter().map(Some).chain(missing) {
+                let mut combination = combination.clone();
+                object_at(&mut combination, parents)?.extend(value.map(|it| (name.clone(), it.clone())));
                 extended.push(combination);
             }
         }
@@ -82,16 +123,20 @@ fn never_true(definition: &Definition, step: &Step) -> Option<String> {
         ranges.push(format!("`{name}` is one of {listed}"));
     }
 
-    let can_hold = combinations.into_iter().any(|parameters| {
-        let values = Json::Object([("parameters".to_owned(), Json::Object(parameters))].into());
-        expression.evaluate(&values) == Ok(true)
-    });
+    let can_hold = combinations.iter().any(|values| expression.evaluate(values) == Ok(true));
     (!can_hold).then(|| {
         format!(
             "this is never true, because {}; correct the condition, or remove the step",
             ranges.join(" and ")
         )
     })
+}
+
+/// The fields of the object at a path, which is created if it is missing.
+fn object_at<'a>(value: &'a mut Json, path: &[String]) -> Option<&'a mut BTreeMap<String, Json>> {
+    let Json::Object(fields) = value else { return None };
+    let [first, rest @ ..] = path else { return Some(fields) };
+    object_at(fields.entry(first.clone()).or_insert(Json::Object(BTreeMap::new())), rest)
 }
 
 /// All values of a parameter with an `enum`, or of a boolean.
@@ -109,8 +154,7 @@ fn possible_values(parameter: &Parameter) -> Option<Vec<Json>> {
 /// Describes a parameter of another type that a step's expression uses as a boolean.
 fn non_boolean(definition: &Definition, step: &Step) -> Option<String> {
     step.extension.expression.as_ref()?.boolean_paths().iter().find_map(|path| {
-        let [root, name] = &path[..] else { return None };
-        let schema = Json::parse(&definition.parameters.get(name).filter(|_| root == "parameters")?.schema)?;
+        let (name, schema) = schema_at(definition, path)?;
         let Json::Text(kind) = schema.field("type")? else { return None };
         (kind != "boolean").then(|| {
             format!(
@@ -122,10 +166,10 @@ fn non_boolean(definition: &Definition, step: &Step) -> Option<String> {
 
 /// Describes a comparison of a parameter with a value that its schema rules out.
 fn mismatch(definition: &Definition, path: &[String], value: &Json, is_equality: bool) -> Option<String> {
-    let [root, name] = path else { return None };
-    let parameter =
-        definition.parameters.get(name).filter(|_| root == "parameters" && *value != Json::null())?;
-    let schema = Json::parse(&parameter.schema)?;
+    if *value == Json::null() {
+        return None;
+    }
+    let (name, schema) = schema_at(definition, path)?;
     let written = shown(&value.to_string()).replace("\\\"", "\"");
 
     let kinds: &[&str] = match value {
@@ -140,7 +184,7 @@ fn mismatch(definition: &Definition, path: &[String], value: &Json, is_equality:
     {
         let advice = match value {
             Json::List(_) => {
-                format!("; for one of several values, write `if: parameters.{name} in [\"a\", \"b\"]`")
+                format!("; for one of several values, write `if: {} in [\"a\", \"b\"]`", path.join("."))
             }
             Json::Text(_) => "; write the value without quotes".to_owned(),
             _ => String::new(),

@@ -46,6 +46,7 @@ pub(super) fn check(
     unread: &Unread,
     errors: &mut ValidationErrors,
 ) {
+    super::approval::check_names(definition, task, errors);
     super::approval::check_readers(definition, task, errors);
     let steps = definition.action.steps();
     if steps.is_empty() {

@@ -167,8 +167,9 @@ impl From<ReviewedArtifact> for ApprovalArtifact {
 impl ApprovalDecision {
     /// The decision on an execution.
     pub fn of(execution: ExecutionId, recorded: RecordedDecision) -> Self {
-        let RecordedDecision { decision, approver, decided_at, comment, digest, audit_seq, parameters } =
-            recorded;
+        let RecordedDecision {
+            decision, approver, decided_at, comment, digest, audit_seq, parameters, ..
+        } = recorded;
         Self {
             execution_id: execution.to_string(),
             decision,

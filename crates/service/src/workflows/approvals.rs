@@ -79,9 +79,20 @@ pub struct RecordedDecision {
     pub audit_seq: u64,
     /// The values of the approval's parameters, if it has any and was granted.
     pub parameters: Option<Box<RawValue>>,
+    /// Whether an earlier request has recorded it.
+    #[serde(skip)]
+    pub is_repeated: bool,
 }
 
 impl RecordedDecision {
+    /// The decision on an execution, if it is an approval that has one.
+    #[must_use]
+    pub fn of(row: &ExecutionRow) -> Option<Self> {
+        // Any step that a worker ran can have a result of the same shape, but an approval has no attempt.
+        let result = row.result_text().filter(|_| row.id.is_step() && row.attempt == 0)?;
+        serde_json::from_str(result).ok()
+    }
+
     /// Whether it has each of these values.
     fn has_values(&self, given: &RawValue) -> bool {
         let Some(Json::Object(given)) = Json::parse(given.get()) else { return false };
@@ -279,10 +290,7 @@ fn recorded_decision(
     is_granted: bool,
     digest: Option<Hash>,
 ) -> Result<RecordedDecision, ServiceError> {
-    // Any step that a worker ran can have a result of the same shape, but an approval has no attempt.
-    let result = row.result_text().filter(|_| row.id.is_step() && row.attempt == 0);
-    let recorded: RecordedDecision =
-        result.and_then(|text| serde_json::from_str(text).ok()).ok_or(NOT_WAITING)?;
+    let recorded = RecordedDecision::of(row).ok_or(NOT_WAITING)?;
     if recorded.approver != caller.principal.subject || (recorded.decision == "approved") != is_granted {
         return Err(ApprovalError::Decided(Box::new(recorded)).into());
     }
@@ -430,20 +438,20 @@ impl<'a> WorkflowService<'a> {
                 faults: vec![ValidationError { pointer: "/parameters".into(), detail }],
             });
         }
-        let (row, repeated_values) = match self.propose_decision(caller, id, is_granted, &input).await {
-            Ok(index) => (self.task_service().recorded_execution(caller, index, id).await?, None),
+        let (row, is_repeated) = match self.propose_decision(caller, id, is_granted, &input).await {
+            Ok(index) => (self.task_service().recorded_execution(caller, index, id).await?, false),
             Err(ServiceError::Rejected(Rejection::Workflow(WorkflowRejection::NoApproval, _))) => {
-                (self.execution_service().execution(caller, id).await?, input.parameters)
+                (self.execution_service().execution(caller, id).await?, true)
             }
             Err(error) => return Err(error),
         };
 
         let recorded = recorded_decision(&row, caller, is_granted, input.digest)?;
         // Other values are another decision, and a success would say that the run uses them.
-        if repeated_values.is_some_and(|given| !recorded.has_values(&given)) {
+        if is_repeated && input.parameters.is_some_and(|given| !recorded.has_values(&given)) {
             return Err(ApprovalError::Decided(Box::new(recorded)).into());
         }
-        Ok(recorded)
+        Ok(RecordedDecision { is_repeated, ..recorded })
     }
 
     /// Validates the values of a grant, in the pool because a schema can have patterns.

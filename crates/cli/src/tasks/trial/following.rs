@@ -314,7 +314,7 @@ impl<'a, 'out> Follower<'a, 'out> {
         }
         let replies = question.replies.get_or_insert_default();
         if let Some((name, schema)) = question.schemas.iter().nth(replies.len()) {
-            note(&visible(&format!("type a value for {}", asked_line(name, schema))));
+            note(&visible(&format!("type a value for {}", asked_line(name, &schema.to_string()))));
             return self.await_reply(question);
         }
 

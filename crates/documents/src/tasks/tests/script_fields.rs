@@ -54,3 +54,15 @@ fn steps_inherit_the_interpreter_unless_they_choose_one() {
     let steps = json!([{ "name": "a", "action": { "type": "builtin", "operation": "noop" } }]);
     refused(&json!({ "name": "job", "interpreter": "python3", "steps": steps }), "/interpreter", "has none");
 }
+
+#[test]
+fn standard_output_is_not_compared_with_a_number() {
+    let task = |condition: Value| {
+        json!({ "name": "count", "steps": [{ "name": "rows", "script": "echo 42", "result": "stdout" },
+                                           { "name": "load", "script": "true", "if": condition }] })
+    };
+    refused(&task("steps.rows.result > 10".into()), "/steps/1/if", "is a string");
+    refused(&task(json!({ "/steps/rows/result": 42 })), "/steps/1/if", "is a string");
+    accepted(&task("steps.rows.result == '42'".into()));
+    accepted(&task("steps.rows.result.count > 10".into()));
+}

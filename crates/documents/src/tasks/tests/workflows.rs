@@ -222,3 +222,28 @@ fn a_step_must_fit_the_limits_and_the_rest_of_its_task() {
     task["resources"] = json!({ "staging": 1 });
     both_refused(task, "/execute/resources/staging", "the workflow holds `staging`");
 }
+
+#[test]
+fn the_parameters_of_an_approval_are_checked_like_those_of_the_task_and_have_other_names() {
+    let task = |condition: &str| {
+        let parameters =
+            json!({ "target": { "enum": ["staging", "production"] }, "note": { "type": "string" } });
+        let condition = condition.replace('$', "steps.gate.result.parameters.");
+        json!({ "name": "release", "steps": [{ "name": "gate", "approval": { "parameters": parameters } },
+                                             { "name": "deploy", "script": "true", "if": condition }] })
+    };
+    for (condition, reason) in [
+        ("$target == 'prod'", "not in its `enum`"),
+        ("$target.startsWith('live')", "never true"),
+        ("$note == 1", "has the type string"),
+        ("$note", "only a boolean"),
+    ] {
+        refused(&task(condition), "/steps/1/if", reason);
+    }
+    accepted(&task("!has($target)"));
+
+    let mut valid = task("$target == 'production'");
+    accepted(&valid);
+    valid["parameters"] = json!({ "target": { "default": "staging" } });
+    refused(&valid, "/steps/0/approval/parameters/target", "rename");
+}

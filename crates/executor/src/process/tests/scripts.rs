@@ -121,7 +121,9 @@ async fn run_for_stdout(text: &str) -> (AttemptEnd, Vec<String>) {
 #[tokio::test]
 async fn standard_output_can_be_the_result() {
     for (text, result) in [
-        ("echo 7; echo warning >&2", "7"),
+        ("echo 1234567; echo warning >&2", r#""1234567""#),
+        ("echo null", r#""null""#),
+        (r#"echo '"q"'"#, r#""\"q\"""#),
         ("echo 1.10", r#""1.10""#),
         (r"printf ' a=1\n\nb\n\n'", r#"" a=1\n\nb""#),
         (r#"printf ' {\n "a": [1, 2]\n}\n'"#, r#"{"a":[1,2]}"#),
