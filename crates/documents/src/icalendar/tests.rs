@@ -80,6 +80,10 @@ fn a_change_moves_or_cancels_one_occurrence() {
         (&format!("{series}\nSTATUS:CANCELLED\n---\n{change}\n---\nDTSTART:20270101"), "2027-01-01"),
         (change, "2027-05-03"),
         (
+            &format!("{series}\n---\nUID:1\nRECURRENCE-ID:20270502\nDTSTART:20270503"),
+            "2026-05-01 (Fair) 2027-05-01 (Fair) 2027-05-03 (Fair) 2028-05-01 (Fair)",
+        ),
+        (
             "UID:1\nDTSTART:20201224\nRRULE:FREQ=YEARLY\n---\nUID:1\nRECURRENCE-ID:20271224\nSTATUS:CANCELLED",
             "2026-12-24 2028-12-24 2029-12-24",
         ),
@@ -103,6 +107,7 @@ fn a_time_whose_day_is_unknown_needs_a_zone() {
     let in_berlin = Options { timezone: Some(Tz::Europe__Berlin), ..Options::default() };
     for event in [
         "DTSTART:20270107T230000Z\nDTEND:20270108T230000Z",
+        "DTSTART;TZID=UTC:20270107T230000\nDTEND;TZID=Etc/GMT:20270108T230000",
         "DTSTART:20270108\nRRULE:FREQ=DAILY;UNTIL=20270107T230000Z",
         "DTSTART;TZID=W. Europe Standard Time:20270108T000000\nRRULE:FREQ=DAILY;UNTIL=20270107T230000Z",
     ] {

@@ -36,6 +36,7 @@ impl<'a> Time<'a> {
             None => (text, "000000", Clock::Date),
             Some((date, time)) => match time.strip_suffix('Z') {
                 Some(time) => (date, time, Clock::Utc),
+                None if zone.is_some_and(is_utc) => (date, time, Clock::Utc),
                 None => (date, time, zone.map_or(Clock::Floating, Clock::Zone)),
             },
         };
@@ -62,6 +63,13 @@ impl<'a> Time<'a> {
         let zone = property.zone.as_deref();
         property.value.split(',').map(|text| Self::parse(&property.name, text.trim(), zone)).collect()
     }
+}
+
+/// Whether a `TZID` is one of IANA's names for UTC, and so means the same as a `Z`.
+fn is_utc(zone: &str) -> bool {
+    let name = zone.rsplit('/').next().unwrap_or(zone);
+    let names = ["UTC", "UCT", "Universal", "Zulu", "GMT", "GMT0", "GMT+0", "GMT-0", "Greenwich"];
+    names.iter().any(|utc| utc.eq_ignore_ascii_case(name))
 }
 
 /// Whether a time is the first or the last second of its day, and so stands for that day and not for an instant.

@@ -209,6 +209,8 @@ impl Runner {
 
         let selectors = Vec::from_iter(selectors);
         let any = if selectors.is_empty() { "(?!)".to_owned() } else { selectors.join("|") };
+        // In an attribute of a report, XML reads each tab and line break as a space.
+        let titles = any.replace(&literal(" "), r"\r?\s");
         let arguments = match (self, is_only) {
             _ if selectors.is_empty() && !is_only => Vec::new(),
             (Self::Pytest, _) => {
@@ -217,13 +219,13 @@ impl Runner {
                 all.extend(is_only.then(|| "--only-quarantined".to_owned()));
                 all
             }
-            (Self::Jest, false) => vec![format!(r"--testNamePattern=^(?!\s*(?:{any})\s*$)")],
-            (Self::Jest, true) => vec![format!(r"--testNamePattern=^\s*(?:{any})\s*$")],
-            (Self::Mocha, false) => vec![format!(r"--grep=^(?!\s*(?:{any})\s*$)")],
-            (Self::Mocha, true) => vec![format!(r"--grep=^\s*(?:{any})\s*$")],
+            (Self::Jest, false) => vec![format!(r"--testNamePattern=^(?!\s*(?:{titles})\s*$)")],
+            (Self::Jest, true) => vec![format!(r"--testNamePattern=^\s*(?:{titles})\s*$")],
+            (Self::Mocha, false) => vec![format!(r"--grep=^(?!\s*(?:{titles})\s*$)")],
+            (Self::Mocha, true) => vec![format!(r"--grep=^\s*(?:{titles})\s*$")],
             (Self::Playwright, _) => {
                 let option = if is_only { "grep" } else { "grep-invert" };
-                vec![format!(r"--{option}=/^\s*(?:{any}){TAGS}\s*$/"), "--pass-with-no-tests".into()]
+                vec![format!(r"--{option}=/^\s*(?:{titles}){TAGS}\s*$/"), "--pass-with-no-tests".into()]
             }
             (Self::Maven, _) => {
                 let patterns =
@@ -263,6 +265,12 @@ mod tests {
             is_only,
             "/files".as_ref(),
         )
+    }
+
+    #[test]
+    fn a_space_in_a_report_stands_for_any_white_space_in_a_title() {
+        let found = Runner::Jest.arguments(&["a b".into()], &[], true, Path::new("/"));
+        assert_eq!(found.lines.trim_end(), r"--testNamePattern=^\s*(?:a\r?\sb)\s*$");
     }
 
     #[test]
