@@ -230,7 +230,7 @@ class Comparison:
         # JSON has no bytes, so the database decodes them.
         if isinstance(value, bytes) and self.database.name != "postgresql":
             parameters[name] = value.hex()
-            return f"unhex({placeholder})"
+            return f"unhex(cast({placeholder} as char))"
         parameters[name] = value if value is None or isinstance(value, int | float) else as_text(value)
         return placeholder
 

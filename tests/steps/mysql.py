@@ -86,6 +86,18 @@ def transactions(terminal: Terminal, database: Database, sql: Sql) -> None:
     sql("insert into sales (cents) values (1); select missing", transaction=False).assert_failed("… missing …")
     assert database.query("select cents from sales") == [(1,)]
 
+    # Without the step's transaction, the script's own ones and its settings hold.
+    own = """insert into sales (cents) values (2); begin; insert into sales (cents) values (3); rollback;
+        set autocommit = 0; insert into sales (cents) values (4); rollback; set autocommit = 1;
+        lock tables sales write; insert into sales (cents) values (5); unlock tables;
+        xa start 'a'; insert into sales (cents) values (6); xa end 'a'; xa rollback 'a'"""
+    assert sql(own, transaction=False).succeeded
+    counted = sql("insert into sales (cents) values (7); select row_count() as added", transaction=False)
+    assert counted.result["rows"] == [{"added": 1}]
+    sql("insert into sales (cents) values (8); insert into sales (cents) values (row_count())", transaction=False
+        ).assert_failed("… Duplicate …")
+    assert database.query("select cents from sales order by cents") == [(1,), (2,), (5,), (7,), (8,)]
+
 
 @on_both
 def parameters(terminal: Terminal, database: Database, sql: Sql) -> None:
@@ -148,8 +160,15 @@ def loads(terminal: Terminal, database: Database, sql: Sql) -> None:
     load("1500,a,2027-01-31 12:00:00.5,").assert_failed("… line 1502 … fraction of a second …")
     load("1500,a,,2027-01-31 12:00:00").assert_failed("… line 1502 … day …")
     load("0,a,,").assert_failed("… between line 1002 … and line 1502 … Duplicate …")
-    assert load("1500,a\\,,").result == {"rows": [{"mode": ""}], "count": 1, "changed": 1501}
+    assert load("1500,a\\,,").result == {"rows": [{"mode": ""}], "count": 1, "changed": 1501, "loaded": 1501}
+    for before in ("do 0;\ntruncate codes", "do 0;\ndrop table codes", "delete from codes;\ncreate table b (a int)"):
+        sql(before_load=before, load=file, table="codes").assert_failed("… before_load, line 2: … DELETE …")
     assert database.query("select min(id), max(code), count(*) from codes") == [(0, "a\\", 1501)]
+
+    file.write_text("at,clock\n2027-01-31 9:05 PM,12:05 AM\n")
+    times = sql("select * from times", before_load="create table times (at datetime, clock time)", load=file,
+                table="times")
+    assert times.result["rows"] == [{"at": "2027-01-31 21:05:00", "clock": "00:05:00"}]
 
 
 @on_both
@@ -158,10 +177,9 @@ def stops(terminal: Terminal, database: Database, sql: Sql) -> None:
         return bool(database.query("select 1 from information_schema.processlist where state = 'User sleep'"))
 
     database.query("create table ledger (a int)")
-    # Oracle's server ends a killed SLEEP without an error, and notices the kill only at the next row.
-    database.query("create table pair select 1 as a union select 2")
+    # Oracle's server ends a killed SLEEP without an error, and notices the kill only at the next row or statement.
     database.query("create procedure book() begin do sleep(300); insert into ledger values (1); end")
-    for query in ("call book()", "insert into ledger select sleep(300) from pair"):
+    for query in ("call book()", "insert into ledger select sleep(300)"):
         inputs = {"url": database.url, "query": query, "transaction": False}
         apply(terminal, **{"uses": "sql", "with": inputs, "kill_grace": "60s"})
         started = json.loads(terminal.run("escapement task run job -o json")[1])
@@ -186,7 +204,7 @@ def logins(terminal: Terminal, database: Database, sql: Sql) -> None:
         return bool(outcome.result["rows"][0]["Value"])
 
     # At the first login, caching_sha2_password needs the password itself, which RSA protects.
-    assert not has_tls(log_in("ssl-mode=DISABLED"))
+    assert not has_tls(log_in("ssl-mode=DISABLED&charset=utf8mb4"))
     assert not has_tls(log_in(f"socket={socket}", "localhost"))
     log_in("", password="wrong").assert_failed("… Access denied …")
     log_in("force").assert_failed("… option force is not supported …")

@@ -112,6 +112,11 @@ def values(terminal: Terminal) -> None:
         assert found.result["rows"] == [{'a"b': HOSTILE, "difference": 19, "n": -18, "yes": True, "text": HOSTILE,
                                          "quoted": "-18", "a": "2027-01-31", "later": "2027-02-02", "bound": True}]
         database.sql("select :'text',\n missing", parameters=parameters).assert_failed("… line 2: …")
+        database.sql("select 1,\n :txet", parameters=parameters).assert_failed("… line 2: `parameters` has no `txet` …")
+        untyped = "select concat(:text, :none) as a, :n as n where (:none is null or 1 = :none) and :day is not null"
+        for transaction in (True, False):
+            found = database.sql(untyped, parameters=parameters | {"none": None}, transaction=transaction)
+            assert found.result["rows"] == [{"a": HOSTILE, "n": -18}]
 
         # The digits pass through a node, a condition and a parameter.
         put_secret(terminal, "database", database.url)
@@ -208,8 +213,9 @@ def configure_logins(database: Database) -> None:
 
     database.psql(f"create user scram password '{PASSWORD}'; create user cert; set password_encryption = md5;"
                   f"create user md5 password '{PASSWORD}'")
-    for statement in ("alter system set ssl = on", "alter system set ssl_ca_file = 'ca.crt'", "select pg_reload_conf()"):
-        database.psql(statement)
+    for setting in ("ssl = on", "ssl_ca_file = 'ca.crt'"):
+        database.psql(f"alter system set {setting}")
+    database.psql("select pg_reload_conf()")
     wait_until("TLS", lambda: database.psql("show ssl") == "on")
 
 
@@ -256,6 +262,11 @@ def logins(terminal: Terminal) -> None:
         refused = try_task(terminal, {"uses": "sql", "with": inputs}, secrets={"pw": PASSWORD})
         refused.assert_failed("… the input `password` …")
         assert not any(part in refused.log for part in PASSWORD.split("/"))
+
+        quoting = {"url": database.url, "query": "alter user a encrypted :'p'", "parameters": {"p": "{{secrets.pw}}"}}
+        refused = try_task(terminal, {"uses": "sql", "with": quoting}, secrets={"pw": "it's\\" + PASSWORD})
+        refused.assert_failed("… near …***…")
+        assert PASSWORD not in refused.log
 
 
 CHECKS = [transactions, values, migrations, stops, logins]

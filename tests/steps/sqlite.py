@@ -46,6 +46,16 @@ def changed_rows_decide_a_condition(terminal: Terminal) -> None:
     assert "carts were closed" in try_task(terminal, {"workspace": True, "steps": steps}).log
 
 
+def a_missing_artifact_does_not_repeat_the_work(terminal: Terminal) -> None:
+    path = terminal.directory / "once.db"
+    inputs = {"url": f"sqlite:{path}?mode=rwc", "query": "create table if not exists t (a); insert into t values (1)"}
+    retry = {"max_attempts": 2, "initial_delay": "100ms"}
+    outcome = try_task(terminal, {"uses": "sql", "with": inputs, "artifacts": ["missing.csv"], "retry": retry})
+    outcome.assert_failed("… the step's work was done …")
+    with contextlib.closing(sqlite3.connect(path)) as connection:
+        assert connection.execute("select * from t").fetchall() == [(1,)]
+
+
 def stops(terminal: Terminal) -> None:
     path = terminal.directory / "endless.db"
     journal = terminal.directory / "endless.db-journal"
@@ -62,4 +72,4 @@ def stops(terminal: Terminal) -> None:
         assert connection.execute("select * from ledger").fetchall() == []
 
 
-CHECKS = [files, dumps, changed_rows_decide_a_condition, stops]
+CHECKS = [files, dumps, changed_rows_decide_a_condition, a_missing_artifact_does_not_repeat_the_work, stops]

@@ -1,6 +1,6 @@
 description: |
   Runs SQL on PostgreSQL, MySQL, MariaDB or SQLite, and stops at the first error.
-  The result has the number of `changed` rows, and the `count` of the last rows that a statement returned. Without `csv` or `json` it also has those `rows`, each as an object. They must fit in a result, which usually has 16 KiB.
+  The result has the number of `changed` rows, and the `count` of the last rows that a statement returned. With `load` it has the number of `loaded` rows. Without `csv` or `json` it also has those `rows`, each as an object. They must fit in a result, which usually has 16 KiB.
   The step commits only after it has stored the rows. A `commit` among the statements ends its transaction early, and so does a change of the schema in MySQL.
 inputs:
   url:
@@ -26,3 +26,5 @@ inputs:
   empty_rows: {type: string, default: "", enum: ["", skip, load], description: "Whether `load` skips a row without any value, or loads it as NULLs. Without it, such a row is refused"}
 one_of: [query, file]
 one_of_unless: load
+needs: {load: table}
+excludes: {csv: json}

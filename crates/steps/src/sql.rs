@@ -25,6 +25,10 @@ use crate::inputs::{Inputs, Scalar};
 
 /// How often the step checks whether it must stop, and then repeats its request to cancel the statement.
 const STOP_INTERVAL: Duration = Duration::from_millis(100);
+/// The comments with which migration tools begin the part of a file that undoes it: dbmate, goose, sql-migrate, MyBatis,
+/// Play and tern.
+const DOWN_MARKS: [&str; 6] =
+    ["migrate:down", "+goose down", "+migrate down", "//@undo", "!downs", "create above / drop below"];
 
 pub(crate) fn run(inputs: &Inputs, attempt: &Attempt) -> Result<(), Failure> {
     let (engine, url) = url::parse(&inputs.text("url")?, inputs.text("password")?, inputs.text("database")?)?;
@@ -84,6 +88,11 @@ impl Script {
     fn split(label: String, text: &str, engine: &Engine, parameters: &Parameters) -> Result<Self, Failure> {
         let mut script = Self { label, statements: Vec::new() };
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        if let Some(index) = text.lines().position(begins_down_migration) {
+            let message = "the statements after this line undo the migration, and this step would run them too; \
+                           remove them, or run the migration tool in a script";
+            return Err(script.failure(index + 1, Failure(message.to_owned()).into()));
+        }
         script.statements = (engine.split)(text, parameters).map_err(|error| script.failure(1, error))?;
 
         for statement in &script.statements {
@@ -104,6 +113,13 @@ impl Script {
     }
 }
 
+fn begins_down_migration(line: &str) -> bool {
+    let Some(comment) = line.trim_start().strip_prefix("--") else { return false };
+    let words =
+        Vec::from_iter(comment.trim_start_matches('-').split_whitespace()).join(" ").to_ascii_lowercase();
+    DOWN_MARKS.iter().any(|mark| words.starts_with(mark))
+}
+
 /// The checked statements, and how they run.
 struct Work {
     parameters: Vec<(String, Scalar)>,
@@ -122,6 +138,10 @@ impl Work {
             return Err(Failure("`before_load` needs `load`".to_owned()));
         }
         let before_load = Script::split("before_load, ".to_owned(), &before_load, engine, &parameters)?;
+        if has_transaction {
+            (engine.check_before_load)(&before_load.statements)
+                .map_err(|error| before_load.failure(1, error))?;
+        }
 
         let query = inputs.text("query")?;
         let file = inputs.text("file")?;
@@ -133,6 +153,10 @@ impl Work {
             (_, true) => Script::split(String::new(), &query, engine, &parameters)?,
             (true, false) => Script::split(format!("{file}, "), &read_script(&file)?, engine, &parameters)?,
         };
+        // A dump or a download that has failed leaves such a file.
+        if !file.is_empty() && main.statements.is_empty() {
+            return Err(Failure(format!("the file '{file}' has no statements")));
+        }
 
         // Without this check, the server would roll such a transaction back, and the step would succeed.
         let mut unfinished = None;
@@ -187,10 +211,13 @@ impl Runner<'_> {
         for statement in &work.before_load.statements {
             self.run(&work.before_load, statement)?;
         }
+        let mut loaded = None;
         if let Some(load) = load {
             self.check_stop()?;
             self.begin_if_due()?;
-            self.changed += load.run(self.session, self.attempt)?;
+            let rows = load.run(self.session, self.attempt)?;
+            self.changed += rows;
+            loaded = Some(rows);
         }
 
         // A script's final COMMIT waits like the step's own.
@@ -202,7 +229,7 @@ impl Runner<'_> {
         }
 
         self.check_stop()?;
-        self.rows.store(self.changed, self.attempt)?;
+        self.rows.store(self.changed, loaded, self.attempt)?;
         let committed = self.commit(&work.main, final_commit.first());
         if committed.is_err() {
             // A later step must not read the rows of a transaction that failed.
@@ -234,7 +261,12 @@ impl Runner<'_> {
         }
 
         let changed = self.session.run(statement, self.parameters, self.rows);
-        self.changed += changed.map_err(|error| script.failure(statement.line, error))?;
+        self.changed += changed.map_err(|mut error| {
+            if self.attempt.stop.is_cancelled() {
+                error.message.insert_str(0, "stopped by a timeout or a cancellation: ");
+            }
+            script.failure(statement.line, error)
+        })?;
 
         match (statement.kind, self.transaction) {
             (StatementKind::Begin, Transaction::Due | Transaction::None) => {

@@ -7,6 +7,7 @@
 //! Each parameter is also a variable of the session, for the places where a constant cannot stand.
 
 mod connect;
+mod effects;
 mod load;
 mod script;
 
@@ -24,16 +25,17 @@ use ::mysql::{Column, Conn, Error, QueryResult, Text, Value};
 use tokio_util::sync::CancellationToken;
 
 use self::connect::Server;
+use self::effects::{CHANGING_VERBS, changed_rows, check_before_load, commits_implicitly};
 use self::script::Usage;
 use super::session::{
     Canceller, Cell, Engine, Parameters, RowSink, RowSource, Session, Statement, StatementError,
     StatementKind, TableColumn, Url,
 };
-use super::tokens::{Dialect, Lexer, Token, is_at, is_before, position};
+use super::tokens::{Dialect, Lexer, Token, is_at, position};
 use crate::attempt::Failure;
 use crate::inputs::Scalar;
 
-pub(super) const ENGINE: Engine = Engine { split: script::split, open };
+pub(super) const ENGINE: Engine = Engine { split: script::split, check_before_load, open };
 
 const LOCAL_INFILE: &str =
     "LOAD DATA LOCAL would let the server read this host's files; use the inputs load and table";
@@ -48,6 +50,8 @@ const CHARACTER_SET_SETTINGS: &[&str] = &[
     "@@character_set_client",
     "@@session.character_set_client",
 ];
+/// With these, a statement asks about the previous one, so no statement of ours may come between them.
+const DIAGNOSTICS: &[&str] = &["row_count", "found_rows", "@@warning_count"];
 /// Differs between the servers behind one address.
 const SERVER_IDENTITY: &str = "SELECT @@hostname, @@port";
 
@@ -58,6 +62,11 @@ enum Transaction {
     Step,
     /// The script's `BEGIN`. The setting is restored when that transaction ends.
     Script,
+    /// The step, for one statement outside of a transaction. A killed statement can end without an error, as `SLEEP` does
+    /// on Oracle's server, and would then commit. A killed session cannot restore the setting, which is what commits.
+    Statement,
+    /// Nobody, and the step must not: the script has an XA transaction, which forbids that commit.
+    Xa,
 }
 
 struct Mysql {
@@ -216,42 +225,6 @@ fn stream(mut result: QueryResult<'_, '_, '_, Text>, sink: &mut dyn RowSink) -> 
     Ok(count)
 }
 
-/// The rows that a statement has changed, counted as PostgreSQL and SQLite do. `summary` is the server's text about them.
-fn changed_rows(tokens: &[Token<'_>], affected: u64, returned: u64, summary: &str) -> u64 {
-    // The summary may be in any language.
-    let number = |index| summary.split_whitespace().filter_map(|word| word.parse::<u64>().ok()).nth(index);
-    let replaces = is_at(tokens, 0, &["replace"])
-        || position(tokens, &["duplicate"]).is_some_and(|index| is_before(tokens, index, &["on"]));
-
-    if is_at(tokens, 0, &["update", "with"]) {
-        // `affected` leaves out a row that already had the new values.
-        number(0).unwrap_or(affected)
-    } else if !is_at(tokens, 0, &["insert", "replace", "delete", "load"]) {
-        0
-    } else if replaces && returned == 0 {
-        // `affected` counts a replaced row twice. A statement with a single row has no summary.
-        number(1).map_or(affected.min(1), |duplicates| affected.saturating_sub(duplicates))
-    } else {
-        affected.max(returned)
-    }
-}
-
-/// Whether the server commits the open transaction before it runs this statement.
-fn commits_implicitly(tokens: &[Token<'_>]) -> bool {
-    #[rustfmt::skip]
-    const VERBS: &[&str] = &[
-        "create", "alter", "drop", "rename", "truncate", "grant", "revoke", "lock", "analyze", "check", "optimize",
-        "repair", "flush",
-    ];
-    if is_at(tokens, 0, &["set"]) {
-        let setting = position(tokens, &["autocommit", "@@autocommit", "@@session.autocommit"]);
-        return setting.is_some_and(|index| is_at(tokens, index + 2, &["1", "on", "true"]));
-    }
-    is_at(tokens, 0, VERBS)
-        && !is_at(tokens, 1, &["temporary", "prepare"])
-        && !is_at(tokens, 3, &["temporary"])
-}
-
 impl Mysql {
     fn connect(server: Server) -> Result<Self, Failure> {
         let mut connection = server.connect()?;
@@ -315,7 +288,20 @@ impl Mysql {
             self.report_implicit_commit();
         }
         self.committed_at = None;
-        if self.transaction == Transaction::Script {
+        self.restore_autocommit(Transaction::Script)
+    }
+
+    fn suspend_autocommit(&mut self, owner: Transaction) -> Result<(), Failure> {
+        if self.transaction == Transaction::None {
+            self.texts("SET @escapement_autocommit = @@autocommit + 0, autocommit = 0")?;
+            self.transaction = owner;
+        }
+        Ok(())
+    }
+
+    /// Commits, unless the script has turned `autocommit` off itself.
+    fn restore_autocommit(&mut self, owner: Transaction) -> Result<(), Failure> {
+        if self.transaction == owner {
             self.print_warnings()?;
             self.texts("SET autocommit = @escapement_autocommit")?;
             self.transaction = Transaction::None;
@@ -425,6 +411,7 @@ impl Session for Mysql {
 
     fn rollback(&mut self) -> Result<(), Failure> {
         self.report_implicit_commit();
+        self.restore_autocommit(Transaction::Statement)?;
         self.texts("ROLLBACK")?;
         // The server warns if it has changed a table without transactions, such as one of MyISAM.
         self.print_warnings()
@@ -441,9 +428,12 @@ impl Session for Mysql {
             if self.connection.no_backslash_escape() { Dialect::MysqlWithoutEscapes } else { Dialect::Mysql };
         let tokens = Lexer::tokens(&statement.text, dialect).map_err(|error| Failure(error.message))?;
 
-        // The warnings of the previous statement were left until now, because reading them resets these functions.
-        if position(&tokens, &["row_count", "found_rows"]).is_none() {
+        // The warnings and the commit of the previous statement were left until now.
+        let asks_about_previous =
+            position(&tokens, DIAGNOSTICS).is_some() || is_at(&tokens, 0, &["get", "show"]);
+        if !asks_about_previous {
             self.print_warnings()?;
+            self.restore_autocommit(Transaction::Statement)?;
         }
         if !self.has_set_variables {
             self.set_variables(parameters)?;
@@ -451,9 +441,12 @@ impl Session for Mysql {
 
         self.is_committing.store(statement.kind == StatementKind::Commit, Ordering::SeqCst);
         let sql = self.with_constants(&statement.text, &tokens, parameters);
-        if statement.kind == StatementKind::Begin && self.transaction == Transaction::None {
-            self.texts("SET @escapement_autocommit = @@autocommit + 0, autocommit = 0")?;
-            self.transaction = Transaction::Script;
+        if statement.kind == StatementKind::Begin {
+            self.suspend_autocommit(Transaction::Script)?;
+        } else if is_at(&tokens, 0, CHANGING_VERBS) && !asks_about_previous {
+            self.suspend_autocommit(Transaction::Statement)?;
+        } else if is_at(&tokens, 0, &["xa"]) && self.transaction == Transaction::None {
+            self.transaction = Transaction::Xa;
         }
         let result = self.connection.query_iter(sql.as_str());
         let is_malformed = matches!(&result, Err(Error::MySqlError(error)) if error.code == SYNTAX_ERROR);
@@ -481,6 +474,7 @@ impl Session for Mysql {
     }
 
     fn table_columns(&mut self, table: &str) -> Result<Vec<TableColumn>, Failure> {
+        self.restore_autocommit(Transaction::Statement)?;
         self.insertable_columns(table)
     }
 

@@ -23,17 +23,20 @@ use tokio_util::sync::CancellationToken;
 
 use self::connection::{Address, Connection};
 use self::settings::Settings;
-use self::values::{Request, Values, kind_of, text_of, type_of, write_copy_field, write_row};
+use self::values::{Request, Values, is_untyped, kind_of, text_of, type_of, write_copy_field, write_row};
 use super::session::{
     Canceller, Engine, Parameters, RowSink, RowSource, Session, Statement, StatementError, TableColumn, Url,
 };
 use crate::attempt::Failure;
 use crate::inputs::Scalar;
 
-pub(super) const ENGINE: Engine = Engine { split: statements::split, open };
+pub(super) const ENGINE: Engine = Engine { split: statements::split, check_before_load: |_| Ok(()), open };
 
 const COPY_CHUNK_BYTES: usize = 64 * 1024;
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
+const SYNTAX_ERROR: &str = "42601";
+/// The server has found no type for a parameter, or more than one.
+const UNKNOWN_TYPE_ERRORS: [&str; 2] = ["42P18", "42P08"];
 
 fn open(url: &Url, stop: &CancellationToken) -> Result<Box<dyn Session>, Failure> {
     let settings = Settings::of(url)?;
@@ -107,6 +110,20 @@ impl Report {
         report
     }
 
+    fn located(mut self, statement: &Statement, request: &Request<'_>) -> StatementError {
+        if self.code == SYNTAX_ERROR
+            && let Some(name) = self.position.and_then(|position| request.placeholder_at(position))
+        {
+            self.text = format!("`parameters` has no `{name}`: {}", self.text);
+        }
+        let line = match (self.position, self.copy_row, &statement.copy_data) {
+            (Some(position), ..) => Some(statement.line + request.line_breaks_before(position)),
+            (_, Some(row), Some((data_line, _))) => Some(data_line + row as usize - 1),
+            _ => None,
+        };
+        StatementError { line, message: self.text }
+    }
+
     fn print(&self) {
         let _ = writeln!(io::stderr(), "{}", self.text);
     }
@@ -176,10 +193,46 @@ impl Postgresql {
         text: &str,
         values: &[&Scalar],
         rows: &mut dyn RowSink,
-        mut copy_input: Option<CopyInput<'_>>,
+        copy_input: Option<CopyInput<'_>>,
     ) -> Result<u64, Report> {
         self.send(text, values)?;
+        self.receive(rows, copy_input)
+    }
 
+    /// Whether the server finds a type for each bound value. It finds none in `concat(:a)` or `:a IS NULL`, where it
+    /// accepts a literal.
+    fn infers_types(&mut self, request: &Request<'_>) -> Result<bool, Report> {
+        if !request.values.iter().any(|value| is_untyped(value)) {
+            return Ok(true);
+        }
+        // An error would abort the transaction.
+        let has_savepoint = self.is_in_transaction;
+        if has_savepoint {
+            self.query("SAVEPOINT escapement_types")?;
+        }
+
+        let output = &mut self.connection.output;
+        frontend::parse("", &request.text, request.values.iter().map(|it| type_of(it)), output)?;
+        frontend::sync(output);
+        self.connection.flush()?;
+        let infers = match self.receive(&mut Values(Vec::new()), None) {
+            Ok(_) => true,
+            Err(report) if UNKNOWN_TYPE_ERRORS.contains(&report.code.as_str()) => false,
+            Err(report) => return Err(report),
+        };
+
+        if has_savepoint {
+            self.query("ROLLBACK TO escapement_types; RELEASE escapement_types")?;
+        }
+        Ok(infers)
+    }
+
+    /// Reads the response to a request, and returns the number of changed rows.
+    fn receive(
+        &mut self,
+        rows: &mut dyn RowSink,
+        mut copy_input: Option<CopyInput<'_>>,
+    ) -> Result<u64, Report> {
         let mut types = Vec::new();
         let mut is_copy_in = false;
         let mut is_copy_out = false;
@@ -352,8 +405,12 @@ impl Session for Postgresql {
             return Err(Failure("parameters need standard_conforming_strings = on".to_owned()).into());
         }
 
-        let request = Request::of(statement, parameters);
-        let (data_line, data) = statement.copy_data.as_ref().map_or((0, ""), |(line, data)| (*line, data));
+        let mut request = Request::of(statement, parameters, true);
+        if !self.infers_types(&request).map_err(|report| report.located(statement, &request))? {
+            request = Request::of(statement, parameters, false);
+        }
+
+        let data = statement.copy_data.as_ref().map_or("", |(_, data)| data);
         let mut chunks = data.as_bytes().chunks(COPY_CHUNK_BYTES);
         let mut next = |chunk: &mut Vec<u8>| {
             chunk.extend_from_slice(chunks.next().unwrap_or_default());
@@ -362,14 +419,8 @@ impl Session for Postgresql {
         let copy_input: Option<CopyInput<'_>> =
             if statement.copy_data.is_some() { Some(&mut next) } else { None };
 
-        self.execute(&request.text, &request.values, rows, copy_input).map_err(|report| {
-            let line = match (report.position, report.copy_row) {
-                (Some(position), _) => Some(statement.line + request.line_breaks_before(position)),
-                (_, Some(row)) if statement.copy_data.is_some() => Some(data_line + row as usize - 1),
-                _ => None,
-            };
-            StatementError { line, message: report.text }
-        })
+        self.execute(&request.text, &request.values, rows, copy_input)
+            .map_err(|report| report.located(statement, &request))
     }
 
     fn table_columns(&mut self, table: &str) -> Result<Vec<TableColumn>, Failure> {

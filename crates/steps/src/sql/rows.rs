@@ -54,10 +54,17 @@ impl Rows {
     }
 
     /// Stores the result, and puts the file in place until `keep` or the drop.
-    pub(super) fn store(&mut self, changed: u64, attempt: &Attempt) -> Result<(), Failure> {
+    pub(super) fn store(
+        &mut self,
+        changed: u64,
+        loaded: Option<u64>,
+        attempt: &Attempt,
+    ) -> Result<(), Failure> {
         let count = self.count;
+        let loaded = loaded.map(|rows| format!(",\"loaded\":{rows}")).unwrap_or_default();
+        let counts = format!("\"count\":{count},\"changed\":{changed}{loaded}");
         let Some(file) = &mut self.file else {
-            self.buffer.extend_from_slice(format!("],\"count\":{count},\"changed\":{changed}}}").as_bytes());
+            self.buffer.extend_from_slice(format!("],{counts}}}").as_bytes());
             let limit = self.result_bytes_max;
             if self.has_overflowed || self.buffer.len() > limit {
                 let remedy = "set csv or json to write them to a file";
@@ -71,7 +78,7 @@ impl Rows {
         }
         file.write(&self.buffer)?;
         file.put_in_place()?;
-        attempt.store_result(format!("{{\"count\":{count},\"changed\":{changed}}}").as_bytes())
+        attempt.store_result(format!("{{{counts}}}").as_bytes())
     }
 
     pub(super) fn keep(self) {

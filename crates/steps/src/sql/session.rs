@@ -17,6 +17,8 @@ use crate::inputs::Scalar;
 pub(super) struct Engine {
     /// Also gets the parameters, for a dialect in which `@name` is a placeholder only if there is such a parameter.
     pub(super) split: fn(script: &str, parameters: &Parameters) -> Result<Vec<Statement>, StatementError>,
+    /// Refuses statements of `before_load` whose effect on rows would outlast the rollback of a failed load.
+    pub(super) check_before_load: fn(statements: &[Statement]) -> Result<(), StatementError>,
     /// Refuses by name any option of the URL that it would ignore. Gives up when `stop` is cancelled.
     pub(super) open: Open,
 }
@@ -141,8 +143,12 @@ pub(super) enum ColumnKind {
     Decimal(Option<u32>),
     /// A date, with or without a time.
     Date,
+    /// A time without a date.
+    Time,
     Text,
     Bytes,
+    /// A column of SQLite that has no type, and so stores the text as it is.
+    Untyped,
     /// The database parses the text.
     Other,
 }

@@ -3,6 +3,7 @@
 //! SQLite keeps a type with each value, and not with its column, so that type decides. It ignores some pragmas in a
 //! transaction, and unknown ones always. The engine refuses those.
 
+mod numeric_text;
 mod script;
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ use super::tokens::{Dialect, Lexer, Token, is_at, quoted, refusal, schema_and_ta
 use crate::attempt::Failure;
 use crate::inputs::Scalar;
 
-pub(super) const ENGINE: Engine = Engine { split: script::split, open };
+pub(super) const ENGINE: Engine = Engine { split: script::split, check_before_load: |_| Ok(()), open };
 
 /// How long a statement waits for the lock of another connection.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -123,7 +124,7 @@ fn loaded_value(cell: Cell<'_>) -> Option<ValueRef<'_>> {
 
 /// Follows SQLite's rules for a column's affinity, in their order.
 fn kind_of(declared_type: &str) -> ColumnKind {
-    const KINDS: [(&str, ColumnKind); 13] = [
+    const KINDS: [(&str, ColumnKind); 14] = [
         ("INT", ColumnKind::Integer),
         ("CHAR", ColumnKind::Text),
         ("CLOB", ColumnKind::Text),
@@ -137,7 +138,11 @@ fn kind_of(declared_type: &str) -> ColumnKind {
         ("BOOL", ColumnKind::Bool),
         ("DATE", ColumnKind::Date),
         ("TIMESTAMP", ColumnKind::Date),
+        ("TIME", ColumnKind::Time),
     ];
+    if declared_type.is_empty() {
+        return ColumnKind::Untyped;
+    }
     let declared_type = declared_type.to_ascii_uppercase();
     KINDS.iter().find(|(part, _)| declared_type.contains(part)).map_or(ColumnKind::Other, |found| found.1)
 }
@@ -285,6 +290,7 @@ impl Session for Sqlite {
     ) -> Result<u64, StatementError> {
         let tokens = Lexer::tokens(&statement.text, Dialect::Sqlite)?;
         self.check_pragmas(&tokens, statement.line)?;
+        numeric_text::check_columns(&mut self.connection, statement, &tokens, parameters)?;
 
         let mut prepared = self.connection.prepare(&statement.text).map_err(failure_of)?;
         for index in 1..=prepared.parameter_count() {

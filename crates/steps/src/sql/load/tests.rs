@@ -15,6 +15,7 @@ fn table() -> Vec<TableColumn> {
         column("rate", ColumnKind::Decimal(None)),
         column("weight", ColumnKind::Float),
         column("day", ColumnKind::Date),
+        column("at", ColumnKind::Time),
         column("sold", ColumnKind::Bool),
         column("photo", ColumnKind::Bytes),
     ]
@@ -299,6 +300,27 @@ fn a_local_date_needs_its_format() {
     for format in ["%d.%m.%Y %H:%M", "DD.MM.YYYY"] {
         assert_refused(b"day\n", json!({"date_format": format}), &["date_format: expected"]);
     }
+}
+
+#[test]
+fn a_time_is_read_alike_after_any_date_and_alone() {
+    for with in [json!({}), json!({"date_format": "%d.%m.%Y"})] {
+        let cases = [
+            ("2027-01-31 9:05 PM", "[2027-01-31 21:05:00]"),
+            ("2027-01-31 12:05 am", "[2027-01-31 00:05:00]"),
+            ("2027-01-31 9:05", "[2027-01-31 09:05:00]"),
+            ("2027-01-31 09:05:00.5+02", "[2027-01-31 09:05:00.5+02]"),
+            ("2027-01-31 09:05 PM EST", "not a date"),
+        ];
+        assert_values("day", ',', &with, &cases);
+    }
+    let cases = [
+        ("9:05 PM", "[21:05:00]"),
+        ("12:05 AM", "[00:05:00]"),
+        ("-120:30:00", "[-120:30:00]"),
+        ("9 PM", "not a time"),
+    ];
+    assert_values("at", ',', &json!({}), &cases);
 }
 
 #[test]

@@ -98,12 +98,24 @@ fn places_of(kind: ColumnKind) -> usize {
     }
 }
 
-/// Whether the text begins with a valid `YYYY-MM-DD`. The database reads the time and the offset after it.
+/// Whether the text begins with `HH:MM` of the 24-hour clock. The database reads the seconds and the offset after it.
+fn is_iso_time(text: &[u8]) -> bool {
+    let is_half_of_day = |word: &[u8]| word.eq_ignore_ascii_case(b"am") || word.eq_ignore_ascii_case(b"pm");
+    matches!(text, [b'0'..=b'9', b'0'..=b'9', b':', b'0'..=b'9', b'0'..=b'9', ..])
+        && !text.split(|byte| !byte.is_ascii_alphabetic()).any(is_half_of_day)
+}
+
+fn read_time(text: &str) -> Option<NaiveTime> {
+    TIME_FORMATS.iter().find_map(|format| NaiveTime::parse_from_str(text, format).ok())
+}
+
+/// Whether the text is a valid `YYYY-MM-DD`, with at most a time that every database reads.
 fn is_iso_date(text: &str) -> bool {
     let [_, _, _, _, b'-', _, _, b'-', _, _, rest @ ..] = text.as_bytes() else { return false };
     let part = |start, end| text.get(start..end).filter(|it| is_digits(it))?.parse::<u32>().ok();
     let date = || NaiveDate::from_ymd_opt(part(0, 4)?.cast_signed(), part(5, 7)?, part(8, 10)?);
-    matches!(rest, [] | [b' ' | b'T', ..]) && date().is_some()
+    let has_iso_time = matches!(rest, [b' ' | b'T', time @ ..] if is_iso_time(time));
+    (matches!(rest, b"" | b" BC") || has_iso_time) && date().is_some()
 }
 
 fn read_bool(text: &str) -> Result<bool, String> {
@@ -132,7 +144,13 @@ impl Notation {
         kind: ColumnKind,
         scratch: &'a mut Scratch,
     ) -> Result<Cell<'a>, String> {
-        if matches!(kind, ColumnKind::Text | ColumnKind::Other) {
+        if kind == ColumnKind::Untyped
+            && self.decimal_mark.is_some_and(|mark| Number::parse(text.trim_ascii(), mark).is_some())
+        {
+            return Err("would stay text in spite of `decimal`, because the column has no type; give it one"
+                .to_owned());
+        }
+        if matches!(kind, ColumnKind::Text | ColumnKind::Untyped | ColumnKind::Other) {
             return Ok(Cell::Text(text));
         }
         let text = text.trim_ascii();
@@ -147,6 +165,18 @@ impl Notation {
                 Err(_) => self.read(text, ColumnKind::Integer, scratch),
             },
             ColumnKind::Date => self.read_date(text, &mut scratch.text).map(Cell::Text),
+            ColumnKind::Time
+                if !is_iso_time(text.as_bytes())
+                    && let Some(time) = read_time(text) =>
+            {
+                let _ = write!(scratch.text, "{time}");
+                Ok(Cell::Text(&scratch.text))
+            }
+            // MySQL also has times such as `-120:30:00`.
+            ColumnKind::Time if is_iso_time(text.as_bytes()) || !text.contains(char::is_alphabetic) => {
+                Ok(Cell::Text(text))
+            }
+            ColumnKind::Time => Err("is not a time such as 21:05 or 9:05 PM".to_owned()),
             ColumnKind::Bytes => match read_bytes(text, &mut scratch.bytes) {
                 Some(()) => Ok(Cell::Bytes(&scratch.bytes)),
                 None => Err("is not `\\x` and pairs of hexadecimal digits".to_owned()),
@@ -192,8 +222,11 @@ impl Notation {
             Ok(out)
         } else if is_iso_date(text) || matches!(text, "infinity" | "-infinity") {
             Ok(text)
+        } else if text.get(..10).is_some_and(is_iso_date) && write_local_date(text, "%Y-%m-%d", out).is_some()
+        {
+            Ok(out)
         } else if format.is_empty() {
-            Err("is not a date such as 2027-01-31; set `date_format`, for example to \"%d.%m.%Y\" or \"%m/%d/%Y\"".to_owned())
+            Err("is not a date such as 2027-01-31 or 2027-01-31 9:05 PM; set `date_format`, for example to \"%d.%m.%Y\" or \"%m/%d/%Y\"".to_owned())
         } else {
             Err(format!("is not a date with `date_format: \"{format}\"`"))
         }
@@ -253,12 +286,12 @@ fn write_local_date(text: &str, format: &str, out: &mut String) -> Option<()> {
     if date.year() < 1000 {
         return None;
     }
+    out.clear();
     write!(out, "{date}").ok()?;
     if rest.is_empty() {
         return Some(());
     }
 
     let time = rest.strip_prefix([' ', ','])?.trim_start();
-    let time = TIME_FORMATS.iter().find_map(|format| NaiveTime::parse_from_str(time, format).ok())?;
-    write!(out, " {time}").ok()
+    write!(out, " {}", read_time(time)?).ok()
 }

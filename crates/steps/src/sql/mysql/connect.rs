@@ -134,7 +134,7 @@ impl Server {
                 ("compress", "") => options = options.compress(Some(Compression::default())),
                 ("enable-cleartext-plugin", "") => options = options.enable_cleartext_plugin(true),
                 // The driver does these anyway.
-                ("default-character-set", "utf8mb4")
+                ("default-character-set" | "charset", "utf8mb4")
                 | ("get-server-public-key" | "skip-ssl-verify-server-cert", "") => {}
                 _ => return Err(refused()),
             }

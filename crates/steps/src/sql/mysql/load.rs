@@ -29,6 +29,7 @@ fn kind_of(column_type: &str) -> ColumnKind {
         ("float" | "double", None) => ColumnKind::Float,
         ("float" | "double" | "decimal", places) => ColumnKind::Decimal(places),
         ("date" | "datetime" | "timestamp", _) => ColumnKind::Date,
+        ("time", _) => ColumnKind::Time,
         ("char" | "varchar" | "tinytext" | "text" | "mediumtext" | "longtext" | "set", _) => ColumnKind::Text,
         ("bit" | "binary" | "varbinary" | "tinyblob" | "blob" | "mediumblob" | "longblob", _) => {
             ColumnKind::Bytes

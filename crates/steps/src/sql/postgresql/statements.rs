@@ -33,7 +33,7 @@ fn is_name_byte(byte: u8) -> bool {
 }
 
 /// The start of `text`, up to the first character that a name cannot have.
-fn leading_name(text: &str) -> &str {
+pub(super) fn leading_name(text: &str) -> &str {
     &text[..text.bytes().position(|byte| !is_name_byte(byte)).unwrap_or(text.len())]
 }
 

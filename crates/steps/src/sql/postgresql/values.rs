@@ -7,7 +7,7 @@ use postgres_protocol::Oid;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 use postgres_protocol::message::backend::DataRowBody;
 
-use super::statements::takes_bound_values;
+use super::statements::{leading_name, takes_bound_values};
 use crate::attempt::Failure;
 use crate::inputs::Scalar;
 use crate::sql::rows::write_hexadecimal;
@@ -30,6 +30,7 @@ mod oid {
     pub(super) const BPCHAR: u32 = 1042;
     pub(super) const VARCHAR: u32 = 1043;
     pub(super) const DATE: u32 = 1082;
+    pub(super) const TIME: u32 = 1083;
     pub(super) const TIMESTAMP: u32 = 1114;
     pub(super) const TIMESTAMPTZ: u32 = 1184;
     pub(super) const NUMERIC: u32 = 1700;
@@ -47,7 +48,8 @@ pub(super) struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    pub(super) fn of(statement: &Statement, parameters: &'a Parameters) -> Self {
+    /// Without `binds_untyped`, a text or a null becomes a literal.
+    pub(super) fn of(statement: &Statement, parameters: &'a Parameters, binds_untyped: bool) -> Self {
         let mut request = Self { text: String::new(), values: Vec::new(), replacements: Vec::new() };
         let binds = takes_bound_values(&statement.text);
         let mut copied = 0;
@@ -56,7 +58,9 @@ impl<'a> Request<'a> {
             let (_, value) = found.expect("the step has checked the names");
             let replacement = match (statement.text.as_bytes()[placeholder.range.start + 1], text_of(value)) {
                 (b'"', text) => escape_identifier(text.unwrap_or_default()),
-                (quote, _) if quote != b'\'' && binds => request.bind(value),
+                (quote, _) if quote != b'\'' && binds && (binds_untyped || !is_untyped(value)) => {
+                    request.bind(value)
+                }
                 (_, None) => "NULL".to_owned(),
                 (quote, Some(text)) if quote == b'\'' || matches!(value, Scalar::Text(_)) => {
                     escape_literal(text)
@@ -84,6 +88,12 @@ impl<'a> Request<'a> {
         format!("${}", index + 1)
     }
 
+    /// The name after the colon, if there is one at this character of the text.
+    pub(super) fn placeholder_at(&self, position: usize) -> Option<&str> {
+        let (at, _) = self.text.char_indices().nth(position.checked_sub(1)?)?;
+        Some(leading_name(self.text[at..].strip_prefix(':')?)).filter(|name| !name.is_empty())
+    }
+
     /// Counts the script's line breaks before a character of the text, without those of values.
     pub(super) fn line_breaks_before(&self, position: usize) -> usize {
         let before = self.text.char_indices().take(position.saturating_sub(1));
@@ -99,6 +109,10 @@ pub(super) fn text_of(value: &Scalar) -> Option<&str> {
         Scalar::Bool(flag) => Some(if *flag { "true" } else { "false" }),
         Scalar::Number(text) | Scalar::Text(text) => Some(text),
     }
+}
+
+pub(super) fn is_untyped(value: &Scalar) -> bool {
+    type_of(value) == oid::UNSPECIFIED
 }
 
 /// The type that the value would have as a literal. A text gets that of its place, such as a date.
@@ -150,6 +164,7 @@ pub(super) fn kind_of(column_type: Oid, modifier: i32) -> ColumnKind {
         }
         oid::NUMERIC | oid::MONEY => ColumnKind::Decimal(None),
         oid::DATE | oid::TIMESTAMP | oid::TIMESTAMPTZ => ColumnKind::Date,
+        oid::TIME => ColumnKind::Time,
         oid::TEXT | oid::BPCHAR | oid::VARCHAR => ColumnKind::Text,
         oid::BYTEA => ColumnKind::Bytes,
         _ => ColumnKind::Other,

@@ -32,36 +32,103 @@ impl Database {
 }
 
 #[test]
-fn a_computed_number_is_compared_as_a_number_also_with_text() {
-    let shop =
-        Database::with("create table t (price real, amount int); insert into t values (2, 3), (20, 30)");
-    for condition in [
-        "where price * amount < :least",
-        "where :least >= (price * amount)",
-        "where round(price * amount) between 1 and :least",
-        "where price * amount not between :least and 1000",
-        "where (select sum(price) * t.amount from t u) <= :least",
-        "group by amount having total < :least",
+fn text_that_may_be_a_number_is_refused_where_no_column_converts_it() {
+    let shop = Database::with(
+        "create table t (price real, amount int, untyped); insert into t values (2, 3, 6), (20, 30, 600);
+         create view v as select amount, price * amount as total from t; create table other (total real)",
+    );
+    for rest in [
+        "t where price * amount < :least",
+        "t where :least >= (price * amount)",
+        "t where :least >= price * amount",
+        "t where price * amount < (:least)",
+        "t where price * amount < +:least",
+        "t where price * amount < coalesce(:least, 0)",
+        "t where round(price * amount) between 1 and :least",
+        "t where price * amount not between :least and 1000",
+        "t where amount * 200 / 6 in (1, :least)",
+        "t where (select sum(price) * t.amount from t u) <= :least",
+        "t where untyped < :least",
+        "v where total < :least",
+        "(select amount, price * amount total from t) where total < :least",
+        "(select amount, price * amount as price from t) where price < :least",
+        "(select amount, price * amount as total from t group by amount having total < :least)",
+        "t, (values (:least)) where price * amount < column1",
     ] {
-        for least in [json!(100), json!("100")] {
-            let query = format!("select amount, price * amount as total from t {condition}");
-            let rows = shop.run(&query, json!({"least": least})).unwrap()["rows"].take();
-            assert_eq!(rows, json!([{"amount": 3, "total": 6.0}]), "{condition}");
+        let query = format!("select 1;\nselect amount from {rest}");
+        let rows = shop.run(&query, json!({"least": 100})).unwrap()["rows"].take();
+        assert_eq!(rows, json!([{"amount": 3}]), "{rest}");
+        for least in ["100", " 1e2", "99,5", ""] {
+            let error = shop.run(&query, json!({"least": least})).unwrap_err();
+            assert!(
+                error.starts_with("line 2: ") && error.contains("CAST(:least AS TEXT)"),
+                "{rest}: {error}"
+            );
         }
     }
-    let error = shop.run("delete from t where price * amount < :least", json!({"least": ""})).unwrap_err();
-    assert!(error.contains("is not one"), "{error}");
 }
 
 #[test]
-fn text_stays_text_wherever_else_it_is() {
-    let shop = Database::with("create table t (zip text); insert into t values ('01234'), ('1234')");
-    for condition in
-        ["zip = :zip", "substr(zip, 1, 6 - 1) = :zip", "1 + 1 = 2 and :zip = zip", "0 || zip = :zip"]
-    {
-        let result = shop.run(&format!("select * from t where {condition}"), json!({"zip": "01234"}));
-        assert_eq!(result.unwrap()["count"], 1, "{condition}");
+fn text_that_may_be_a_number_is_accepted_where_its_meaning_is_certain() {
+    let shop = Database::with("create table t (id integer primary key, zip text, note)");
+    let zip = json!({"zip": "01234"});
+    let fill =
+        "insert into t values (1, '1234', null), (1234, :zip, :zip) on conflict do update set note = :zip;
+        update t set note = :zip, zip = :zip where id = :zip";
+    assert_eq!(shop.run(fill, zip.clone()).unwrap()["changed"], 3);
+
+    for condition in [
+        "zip = :zip",
+        "1 + 1 = 2 and :zip = t.zip",
+        "main.t.\"id\" >= :zip",
+        "rowid between :zip and :zip",
+        "zip in ('a', :zip) and id not in (:zip + 1)",
+        "(:zip is null or zip is :zip)",
+        "id in (select id from t u where u.zip = :zip) limit :zip",
+        "(:zip = '' or zip = :zip)",
+        "note like :zip || '%'",
+        "id * 2 = 2 * :zip",
+        "substr(zip, 1, 5) = cast(:zip as text)",
+    ] {
+        let result = shop.run(&format!("select id from t where {condition}"), zip.clone());
+        assert_eq!(result.map(|mut it| it["rows"].take()), Ok(json!([{"id": 1234}])), "{condition}");
     }
+    for id in ["", "1,5"] {
+        assert!(
+            shop.run("delete from t where id < :id", json!({"id": id})).unwrap_err().contains("CAST(:id")
+        );
+    }
+    shop.run("select date('now') < :day", json!({"day": "2027-01-31"})).unwrap();
+}
+
+#[test]
+fn a_file_without_statements_or_with_a_down_migration_is_refused() {
+    let shop = Database::with("create table t (a)");
+    let file = shop.0.path().join("script.sql");
+    let run = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        shop.step(json!({"file": file}))
+    };
+    for text in ["", "-- nothing;\n;"] {
+        assert!(run(text).unwrap_err().contains("no statements"));
+    }
+    for mark in ["-- migrate:down transaction:false", "-- +goose Down", "--  +migrate Down\r"] {
+        let error = run(&format!("insert into t values (1);\n{mark}\ndrop table t")).unwrap_err();
+        assert!(error.contains("line 2: ") && error.contains("undo"), "{error}");
+    }
+    assert_eq!(run("-- migrate:up\ninsert into t values (1)").unwrap()["changed"], 1);
+}
+
+#[test]
+fn a_load_reports_its_rows_and_never_ignores_the_decimal_mark() {
+    let shop = Database::with("create table t (id int, untyped); insert into t values (1, 1)");
+    let file = shop.0.path().join("t.csv");
+    let load = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        shop.step(json!({"before_load": "delete from t", "load": file, "table": "t", "decimal": ","}))
+    };
+    assert!(load("id;untyped\n1;1,5\n").unwrap_err().contains("has no type"));
+    assert_eq!(load("id;untyped\n"), Ok(json!({"rows": [], "count": 0, "changed": 1, "loaded": 0})));
 }
 
 #[test]
