@@ -8,6 +8,7 @@ import json
 import logging
 import re
 import ssl
+import threading
 from collections.abc import Iterator
 from email.message import EmailMessage
 from typing import Any
@@ -172,12 +173,17 @@ class Unreliable(Mailbox):
         return "421 gone"
 
 
-class Silent(Mailbox):
-    """Never confirms a mail."""
+class Slow(Mailbox):
+    """Confirms a mail only when the check says so."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.confirms = threading.Event()
 
     async def handle_DATA(self, _server: object, _session: object, envelope: Envelope) -> str:
         self.envelopes.append(envelope)
-        return await asyncio.Future[str]()
+        await asyncio.to_thread(self.confirms.wait, 120)
+        return "250 OK"
 
 
 def interruptions(terminal: Terminal) -> None:
@@ -189,16 +195,19 @@ def interruptions(terminal: Terminal) -> None:
     first, second = unreliable.messages()
     assert first["Message-ID"] == second["Message-ID"] is not None
 
-    silent = Silent()
-    with mail_server(silent) as address:
+    slow = Slow()
+    with mail_server(slow) as address:
         put_secret(terminal, "smtp", f"smtp://{address}")
         apply(terminal, kill_grace="60s", **task)
         started = json.loads(terminal.run("escapement task run job -o json")[1])["id"]
-        wait_until("the mail", lambda: silent.envelopes)
+        wait_until("the mail", lambda: slow.envelopes)
         terminal.check(f"escapement execution cancel {started}")
         wait_until("the step's message",
                    lambda: "may still be delivered" in terminal.run(f"escapement execution logs {started}")[1])
-    assert silent.messages()[0]["Message-ID"] != first["Message-ID"]
+        slow.confirms.set()
+        wait_until("the confirmation",
+                   lambda: "has accepted the mail" in terminal.run(f"escapement execution logs {started}")[1])
+    assert slow.messages()[0]["Message-ID"] != first["Message-ID"]
 
 
 CHECKS = [content, refusals, encryption, parameters, interruptions]

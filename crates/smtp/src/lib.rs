@@ -11,6 +11,7 @@
 pub mod headers;
 
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use lettre::Address;
@@ -328,9 +329,26 @@ impl Session {
     /// # Errors
     /// [`SmtpError`]. If the confirmation is only missing, the server may still deliver the mail.
     pub fn send<'a>(&'a mut self, mail: &'a [u8]) -> BoxFuture<'a, Result<(), SmtpError>> {
+        Box::pin(async move { self.send_observed(mail, &AtomicBool::new(false)).await })
+    }
+
+    /// As [`Session::send`], and sets `is_sent` just before it ends the content. Until then, the server discards the
+    /// mail if the session is dropped.
+    ///
+    /// # Errors
+    /// As for [`Session::send`].
+    pub fn send_observed<'a>(
+        &'a mut self,
+        mail: &'a [u8],
+        is_sent: &'a AtomicBool,
+    ) -> BoxFuture<'a, Result<(), SmtpError>> {
         Box::pin(async move {
             within(self.profile.command_timeout, "DATA", self.connection.command(Data)).await??;
-            let content = self.connection.message_iter(mail.chunks(WRITE_BYTES_MAX));
+            let end = std::iter::from_fn(|| {
+                is_sent.store(true, Ordering::Relaxed);
+                None
+            });
+            let content = self.connection.message_iter(mail.chunks(WRITE_BYTES_MAX).chain(end));
             within(self.profile.content_timeout, "the mail's content", content).await??;
             Ok(())
         })

@@ -6,6 +6,7 @@
 mod message;
 
 use std::io::Write as _;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use escapement_smtp::{Profile, SmtpClient};
@@ -26,6 +27,7 @@ const PROFILE: Profile = Profile {
 };
 
 const NOT_SENT: &str = "nobody got the mail";
+const AWAITING_CONFIRMATION: &str = "waiting for the server's confirmation until `kill_grace` ends; without it, the mail may still be delivered";
 
 pub(crate) fn run(inputs: &Inputs, attempt: &Attempt) -> Result<(), Failure> {
     let client = SmtpClient::new(&inputs.text("server")?, None, Vec::new(), &PROFILE)
@@ -56,11 +58,18 @@ async fn deliver(client: &SmtpClient, message: Message, attempt: &Attempt) -> Re
     }
 
     // A confirmation that has arrived takes precedence over the stop.
-    let Some(sent) = attempt.stop.run_until_cancelled(session.send(&message.content)).await else {
-        return Err(Failure(
-            "stopped before the server confirmed the mail; it may still be delivered".into(),
-        ));
+    let is_sent = AtomicBool::new(false);
+    let mut sending = session.send_observed(&message.content, &is_sent);
+    let sent = match attempt.stop.run_until_cancelled(&mut sending).await {
+        Some(sent) => sent,
+        // The mail cannot be taken back, and after a failure a retry would send a second copy.
+        None if is_sent.load(Ordering::Relaxed) => {
+            let _ = writeln!(std::io::stderr(), "mail: {AWAITING_CONFIRMATION}");
+            sending.as_mut().await
+        }
+        None => return Err(stopped()),
     };
+    drop(sending);
     sent.map_err(|error| Failure(error.message))?;
 
     // `println!` would panic if the output is closed.

@@ -32,6 +32,10 @@ impl Message {
         for (input, header) in [("to", Some("To")), ("cc", Some("Cc")), ("bcc", None)] {
             let mut listed = Vec::new();
             for text in inputs.list(input)? {
+                // An optional parameter has no address.
+                if text.trim().is_empty() {
+                    continue;
+                }
                 let mailbox = read_mailbox(input, &text)?;
                 if !recipients.iter().any(|earlier| earlier.email == mailbox.email) {
                     recipients.push(mailbox.clone());
@@ -126,7 +130,12 @@ fn read_attachment(path: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
         Ok(metadata) if metadata.is_file() => {}
         Ok(_) => return Err(io::Error::other("it is not a file")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(io::Error::other("there is no such file; steps share files only in a workspace"));
+            let cause = if path.contains(['*', '?']) {
+                "`attachments` has no wildcards, so name each file, or refer to a list of paths"
+            } else {
+                "steps share files only in a workspace"
+            };
+            return Err(io::Error::other(format!("there is no such file; {cause}")));
         }
         Err(error) => return Err(error),
     }
@@ -184,6 +193,16 @@ mod tests {
     }
 
     #[test]
+    fn an_empty_element_is_no_recipient() {
+        let compose = |to: &str| {
+            let with = serde_json::json!({ "from": "a@example.com", "to": [to], "cc": [""], "bcc": [" "] });
+            Message::compose(&Inputs::of(&with), "e1")
+        };
+        assert_eq!(compose("b@example.com").expect("one recipient").recipients.len(), 1);
+        assert!(compose("").is_err_and(|failure| failure.0.contains("no recipient")));
+    }
+
+    #[test]
     fn an_attachment_has_the_type_of_its_extension_if_that_is_safe() {
         for (name, content, expected) in [
             ("a.PDF", &b"\xff"[..], "application/pdf"),
@@ -203,7 +222,8 @@ mod tests {
         fs::write(path("a"), "1234").expect("written");
 
         assert_eq!(read_attachment(&path("a"), 4).expect("it fits"), b"1234");
-        for (name, expected) in [("a", "128 MiB"), ("", "not a file"), ("b", "workspace")] {
+        for (name, expected) in [("a", "128 MiB"), ("", "not a file"), ("b", "workspace"), ("*", "wildcards")]
+        {
             let error = read_attachment(&path(name), 3).expect_err(name);
             assert!(error.to_string().contains(expected), "{error}");
         }
