@@ -185,8 +185,14 @@ def sftp(terminal: Terminal) -> None:
         check_round_trip(terminal, url, login, lambda path: (home / path).read_bytes())
         assert contents(home / "new/folder").keys() == FILES.keys()
 
+        script = new_folder(terminal, {"run.sh": b"true"}) / "run.sh"
+        script.chmod(0o700)
+        copy(terminal, script, "./", **login, to_server=url)
+        copy(terminal, "run.sh", script.with_name("back.sh"), **login, from_server=url)
+        assert [it.stat().st_mode & 0o777 for it in (home / "run.sh", script.with_name("back.sh"))] == [0o700, 0o700]
+
         def download(expected: str, **inputs: str) -> None:
-            copy(terminal, "new/folder/empty.csv", "./", expected, **login | inputs, from_server=url)
+            copy(terminal, "new/folder/empty.csv", script.parent, expected, **login | inputs, from_server=url)
 
         download("… succeeded", key="", password="{{secrets.password}}")
         download("… has refused the login … exit code 1 …", key="", password="wrong password")
@@ -215,7 +221,12 @@ def s3(terminal: Terminal) -> None:
         url = f"s3://shop?endpoint=http://{address}"
         check_round_trip(terminal, url, S3_LOGIN, lambda path: filer_request(filer, "GET", f"shop/{path}")[1])
 
-        inputs = {"from_server": "s3://shop", "from": "new/folder/empty.csv", "to": "./"}
+        target = new_folder(terminal, {})
+        for path in ["a", "*"]:
+            copy(terminal, path, target, "… exit code 1 … NoSuchBucket …", **S3_LOGIN,
+                 from_server=url.replace("shop", "typo"))
+
+        inputs = {"from_server": "s3://shop", "from": "new/folder/empty.csv", "to": target}
         env = {"AWS_ACCESS_KEY_ID": S3_LOGIN["access_key_id"], "AWS_SECRET_ACCESS_KEY": "{{secrets.s3}}",
                "AWS_ENDPOINT_URL": f"http://{address}", "AWS_ALLOW_HTTP": "true"}
         task: dict[str, Any] = {"uses": "copy", "with": inputs}
@@ -240,11 +251,18 @@ def silent_server(terminal: Terminal) -> None:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             listener.settimeout(60)
             server = url.format(f"127.0.0.1:{listener.getsockname()[1]}")
-            inputs = login | {"from_server": server, "from": "a", "to": "a"}
+            inputs = login | {"from_server": server, "from": "a", "to": str(terminal.directory / "a")}
             execution = start(terminal, **{"uses": "copy", "with": inputs}, kill_grace="1h")
             with listener.accept()[0]:
                 terminal.check(f"escapement execution cancel {execution}")
                 wait_for_status(terminal, execution, "cancelled")
+
+
+def discarded(terminal: Terminal) -> None:
+    inputs = {"from": new_folder(terminal, {"a.csv": b"a"}) / "a.csv", "to": "{{parameters.to}}"}
+    task: dict[str, Any] = {"uses": "copy", "with": inputs, "parameters": {"to": {"default": "a.csv"}}}
+    run(terminal, "… would be removed when the step ends …", **task)
+    run(terminal, **task, artifacts=["a.csv"])
 
 
 def delivery(terminal: Terminal) -> None:
@@ -270,4 +288,4 @@ def delivery(terminal: Terminal) -> None:
     assert (inbox / "loaded").read_text() == "tea,42\n"
 
 
-CHECKS = [delivery, sftp, limited_sftp, s3, silent_server]
+CHECKS = [discarded, delivery, sftp, limited_sftp, s3, silent_server]

@@ -80,6 +80,9 @@ def try_task(terminal: Terminal, task: Mapping[str, object], *options: str,
     """Runs a task with `escapement try` in the terminal's directory. It uses neither the node nor its secrets."""
     environment = os.environ | {"ESCAPEMENT_CLI_CONFIG": os.devnull} | dict(secrets or {})
     command = ["bin/escapement", "try", "-", "-o", "json", *options, *(f"--secret={name}" for name in secrets or {})]
+    if task.get("uses") == "sql" and "workspace" not in task:
+        # A relative path is refused unless the task keeps its file.
+        task = {"directory": terminal.directory, **task}
     done = subprocess.run(command, input=json.dumps({"name": "job", **task}, default=str), cwd=terminal.directory,
                           env=environment, capture_output=True, text=True, timeout=2 * TIMEOUT_SECONDS)
 

@@ -34,19 +34,32 @@ def python(terminal: Terminal) -> None:
     terminal.check("mkdir -p index/prices tools && mv *.whl index/prices && chmod +x uv && mv uv tools")
     (terminal.directory / "index/prices/index.html").write_text('<a href="prices-1-py3-none-any.whl">prices</a>')
     index = (terminal.directory / "index").as_uri()
-    steps = [{"name": "install", "uses": "python", "with": {"packages": ["prices"]}},
+    listed = terminal.directory / "listed.txt"
+    listed.write_text("prices\n")
+    steps = [{"name": "install", "uses": "python", "with": {"requirements": str(listed)}},
              {"name": "write", "script": "echo 'CUPS = 2' > local.py"},
              {"name": "use", "script": "#!/usr/bin/env python3\nimport local, prices\nprint(local.CUPS * prices.TEA)"}]
 
     def install(expected: str, path: list[str], **env: str) -> None:
         run(terminal, expected, workspace=True, path=[".venv/bin", *path], steps=steps,
-            env=env | {"PIP_CONFIG_FILE": "/dev/null"})
+            env={"PIP_CONFIG_FILE": "/dev/null", "UV_NO_CONFIG": "1"} | env)
 
     with_uv = [f"{terminal.directory}/tools"]
     install("… [use] 84 … succeeded", with_uv, PIP_INDEX_URL=index)
     install("… [use] 84 … succeeded", [], UV_DEFAULT_INDEX=index)
     install("… differ … failed …", with_uv, PIP_INDEX_URL=index, UV_INDEX_URL=f"{index}/other")
-    install("… pip cannot follow UV_INDEX; … failed …", with_uv, PIP_INDEX_URL=index, UV_INDEX=index)
+    install("… extra index, as in UV_INDEX; … failed …", with_uv, PIP_INDEX_URL=index, UV_INDEX=index)
+    install("… extra index, as in PIP_EXTRA_INDEX_URL; … failed …", [], PIP_INDEX_URL=index, PIP_EXTRA_INDEX_URL=index)
+
+    terminal.check("mkdir -p config/uv")
+    (terminal.directory / "config/uv/uv.toml").write_text(f'[[index]]\nurl = "{index}"\n')
+    configured = {"XDG_CONFIG_HOME": str(terminal.directory / "config"), "UV_NO_CONFIG": "0", "PIP_NO_INDEX": "1"}
+    for path in [], with_uv:
+        install("… pip cannot follow the index in …/uv/uv.toml; … failed …", path, **configured)
+
+    (terminal.directory / "included.txt").write_text(f"--extra-index-url {index}\n")
+    listed.write_text("-r included.txt\nprices\n")
+    install("… extra index, as in …/listed.txt; … failed …", with_uv, PIP_INDEX_URL=index)
 
 
 def node(terminal: Terminal) -> None:

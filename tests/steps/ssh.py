@@ -1,6 +1,10 @@
 """The `ssh` step, and checkouts over SSH, against OpenSSH."""
 
+import contextlib
 import json
+import socket
+import threading
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -61,6 +65,7 @@ def ssh_values(terminal: Terminal) -> None:
         run(terminal, "… or an empty part … failed …", "--secret-param password=password --param team=",
             directory="~/{{parameters.team}}", **task)
 
+        use(terminal, "ssh", f"… {home}/shop … succeeded", **ssh_login(url), script="pwd", directory="~/shop/")
         use(terminal, "ssh", "… failed: exit code 255", **ssh_login(url), script="exit 255")
 
         key = home / "user.pub"
@@ -76,10 +81,50 @@ def ssh_processes(terminal: Terminal) -> None:
         script = lock + ("if [ $ESCAPEMENT_ATTEMPT = 2 ]; then cat ~/cleaned; setsid sleep 300 & exit; fi\n"
                          "trap 'echo cleaned up > ~/cleaned' EXIT\n"
                          "timeout 300 sh -c 'trap \"\" TERM; sleep 300' & wait")
-        run(terminal, "… timed out … cleaned up … has left behind … succeeded", "", timeout="10s", kill_grace="6s",
+        run(terminal, "… timed out … cleaned up … has left behind … succeeded", "", timeout="10s", kill_grace="36s",
             retry={"max_attempts": 2, "initial_delay": "100ms"},
             **{"uses": "ssh", "with": ssh_login(url) | {"script": script}})
         terminal.check(f"flock --nonblock {home}/lock true")
 
 
-CHECKS = [ssh, ssh_values, ssh_processes]
+@contextlib.contextmanager
+def failing_link(address: str, is_down: Callable[[], bool]) -> Iterator[str]:
+    """Yields the address of a proxy whose first connection stays open, but carries nothing once `is_down`."""
+    host, port = address.split(":")
+    connections: list[socket.socket] = []
+
+    def relay(source: socket.socket, target: socket.socket, can_fail: bool) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                data = source.recv(65_536)
+                if can_fail and is_down():
+                    return
+                if not data:
+                    return target.shutdown(socket.SHUT_RDWR)
+                target.sendall(data)
+
+    def accept(listener: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                ends = listener.accept()[0], socket.create_connection((host, int(port)))
+                for pair in ends, ends[::-1]:
+                    threading.Thread(target=relay, args=(*pair, not connections), daemon=True).start()
+                connections.extend(ends)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=accept, args=[listener], daemon=True).start()
+        yield f"127.0.0.1:{listener.getsockname()[1]}"
+    for connection in connections:
+        connection.close()
+
+
+def ssh_silence(terminal: Terminal) -> None:
+    """After a timeout on a silent connection, the retry gets the lock of the first attempt."""
+    with ssh_host(terminal) as (home, url), failing_link(url.split("@")[1], (home / "down").exists) as address:
+        script = "exec 9> ~/lock; flock --nonblock 9\nif [ $ESCAPEMENT_ATTEMPT = 1 ]; then touch ~/down; sleep 300; fi"
+        inputs = ssh_login(f"ssh://deploy@{address}") | {"script": script}
+        run(terminal, "… timed out … succeeded", "", timeout="10s", retry={"max_attempts": 2, "initial_delay": "100ms"},
+            **{"uses": "ssh", "with": inputs})
+
+
+CHECKS = [ssh, ssh_values, ssh_processes, ssh_silence]

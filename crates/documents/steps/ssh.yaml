@@ -1,10 +1,11 @@
 description: |
   Runs a script or a command on a host that has no agent.
   Its output and its exit code are those of the step. A script gets the parameters, the matrix item, the values of the run, and the step's `env` except `PATH` and `SSH_AUTH_SOCK`. None of them is on a command line.
-  The file of a parameter is copied. The other host needs `sh` and `awk`, and for files `head` and `tar`.
+  The file of a parameter is copied. The script has no `$ESCAPEMENT_RESULT_FILE`, so the step has no result. The other host needs `sh` and `awk`, and for files `head` and `tar`.
   The step ends when all processes of the script have ended, so start a lasting service with a tool such as `systemd-run`. Those that remain five seconds after the script are killed.
-  A cancellation or a timeout sends them SIGTERM, and SIGKILL five seconds before the end of `kill_grace`, which is `10s` by default. They are also killed if the connection is silent for 30 seconds.
+  A cancellation or a timeout sends them SIGTERM, and SIGKILL 35 seconds before the end of `kill_grace`, which is `40s` by default. They are also killed if the connection is silent for 30 seconds, and the step waits for that, so that no retry runs beside them.
   A `command` cannot be signalled, and neither can another user's process, as under `sudo`. The step waits for those until `kill_grace` is over, and they can then continue.
+  A `command` can therefore have `retry` only with `delivery: at_most_once`, and with a `retry_on` that has nothing but exit codes below 255. It ends when its output is closed, so redirect that of a background process: `serve >log 2>&1 &`.
 inputs:
   host: {type: string, minLength: 1, description: "`USER@HOST`, or `ssh://USER@HOST:PORT`"}
   key: {type: string, default: "", credential: true, description: "A private key without a passphrase, as `{{secrets.NAME}}`. Without it, the keys of the job's user"}
@@ -103,7 +104,7 @@ script: |
     archive_bytes=$(($(wc -c <"$_private/archive")))
   fi
   # A value must not lead to the directory above the one that was meant.
-  [[ /$INPUT_DIRECTORY/ != */../* && $INPUT_DIRECTORY/ != ?*//* ]] || fail "the directory '$INPUT_DIRECTORY' has '..' or an empty part"
+  [[ /$INPUT_DIRECTORY/ != */../* && $INPUT_DIRECTORY/ != ?*//* ]] || fail "the directory '$INPUT_DIRECTORY' has '..' or an empty part; a reference in it must not be empty or end with '/'"
 
   # The other host runs this under any POSIX shell. Without a terminal, sshd signals nothing, so the input carries the events:
   # "alive" every second, "stop" for SIGTERM, and its end for SIGKILL.
@@ -210,9 +211,10 @@ script: |
   line_feed="'\"\$_n\"'"
   remote="_n=\$(echo; echo .); _n=\${_n%.}; eval ${remote//$'\n'/$line_feed}"
 
-  # The rest of kill_grace is for the other host to confirm that everything has ended.
+  # The rest of kill_grace is for the other host to confirm that everything has ended. If the connection is silent, that
+  # host kills the script 30 seconds after the last "alive", which is still before this step is killed.
   grace=$((${ESCAPEMENT_KILL_GRACE_MS-0} / 1000))
-  grace=$((grace > 5 ? grace - 5 : 0))
+  grace=$((grace > 35 ? grace - 35 : 0))
   mkfifo "$_private/events"
   exec 4<>"$_private/events"
 

@@ -26,6 +26,8 @@ pub(crate) struct Attempt {
     pub(crate) result_bytes_max: usize,
     /// Private to the attempt, and removed after it.
     pub(crate) temp_dir: PathBuf,
+    /// Whether the working directory is removed after the attempt, and none of its files is kept.
+    pub(crate) discards_files: bool,
     /// Cancelled by SIGTERM or SIGINT, which the host sends for a timeout or a cancellation. The process is not ended
     /// by them: the step cleans up, and returns a failure. If its work was already done, it returns success.
     pub(crate) stop: CancellationToken,
@@ -40,6 +42,7 @@ impl Attempt {
             execution_id: "e1".to_owned(),
             result_bytes_max: 65_536,
             temp_dir: directory.to_owned(),
+            discards_files: false,
             stop: CancellationToken::new(),
             result_file: directory.join("result"),
         }
@@ -54,6 +57,7 @@ impl Attempt {
             execution_id: variable("ESCAPEMENT_EXECUTION_ID")?.to_string_lossy().into_owned(),
             result_bytes_max: variable(limit)?.to_string_lossy().parse().map_err(|_| missing(limit))?,
             temp_dir: variable("ESCAPEMENT_TEMP_DIR")?.into(),
+            discards_files: variable("ESCAPEMENT_DISCARDS_FILES").is_ok(),
             stop: CancellationToken::new(),
             result_file: variable("ESCAPEMENT_RESULT_FILE")?.into(),
         })

@@ -18,7 +18,7 @@ use serde_json::json;
 use url::Url;
 
 use self::folder::Folder;
-use self::paths::{Selection, Target, check_path, split};
+use self::paths::{Selection, Target, check_target, split};
 use self::place::{Entry, Kind, Place, Waiter};
 use crate::attempt::{Attempt, Failure};
 use crate::inputs::Inputs;
@@ -119,7 +119,11 @@ fn read_server(inputs: &Inputs) -> Result<Option<Url>, Failure> {
 fn connect_and_copy(inputs: &Inputs, attempt: &Attempt) -> Result<(), CopyError> {
     let selection = Selection::parse(&inputs.text("from")?)?;
     let to = inputs.text("to")?;
-    check_path("to", &to)?;
+    check_target(&to)?;
+    if attempt.discards_files && !to.starts_with('/') && inputs.text("to_server")?.is_empty() {
+        let remedy = "write an absolute path, or give the task a `workspace`, a `directory` or `artifacts`";
+        return Err(Failure(format!("to: {to:?} would be removed when the step ends; {remedy}")).into());
+    }
     let stable_for = read_stable_for(&inputs.text("stable_for")?)?;
     let server = read_server(inputs)?;
 
@@ -268,7 +272,7 @@ impl Transfer<'_> {
                 temporary: temporary(attempt),
                 abandoned: temporary(attempt.saturating_sub(1)),
                 size: source.entry.size,
-                mode: replaced.and_then(|entry| entry.mode),
+                mode: replaced.and_then(|entry| entry.mode).or(source.entry.mode),
                 path,
             });
         }

@@ -5,13 +5,14 @@
 
 use escapement_domain::codec::Since;
 use escapement_domain::task::action::{Action, ProcessAction};
+use escapement_domain::task::definition::Definition;
 use escapement_domain::task::script::{InterpreterSource, Script};
 use escapement_domain::task::texts::JSON_INPUTS;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{self, Field, Fields, Shape, ValidationErrors, shown};
 use serde_json::{Value, json};
 
-use super::{ValidationContext, program};
+use super::{ValidationContext, placed_actions, program};
 
 /// The time that a step gets to cancel a statement, or to remove a partial copy.
 pub(super) const KILL_GRACE_DEFAULT: Span = Span::seconds(10);
@@ -47,6 +48,45 @@ pub(super) fn read(
         errors.add(fields.pointer_to("kill_grace"), detail);
     }
     Some(action)
+}
+
+/// Refuses a step whose file would be removed with the attempt's working directory.
+pub(super) fn check_written_files(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
+    for (place, action) in placed_actions(&definition.action).filter(|(_, action)| is_built_in(action)) {
+        let Action::Process(process) = action else { continue };
+        if action.workspace().is_some() || process.directory.is_some() || !process.artifacts.is_empty() {
+            continue;
+        }
+
+        let input = |variable: &str| process.env.get(variable).map_or("", String::as_str);
+        let mut written = Vec::new();
+        match action.extension().uses.as_deref() {
+            Some("copy") if input("INPUT_TO_SERVER").is_empty() => {
+                written.push(("INPUT_TO", input("INPUT_TO")))
+            }
+            Some("sql") => {
+                written.extend(["INPUT_CSV", "INPUT_JSON"].map(|variable| (variable, input(variable))));
+                let sqlite = input("INPUT_URL").strip_prefix("sqlite:").filter(|it| it.contains("mode=rwc"));
+                written.extend(sqlite.map(|path| match input("INPUT_DATABASE") {
+                    "" => ("INPUT_URL", path),
+                    path => ("INPUT_DATABASE", path),
+                }));
+            }
+            _ => {}
+        }
+
+        for (variable, path) in written {
+            // A reference may be an absolute path, and `:memory:` is no file.
+            let is_unknown = path.starts_with("{{") && !path.starts_with("{{run.");
+            if !path.is_empty() && !path.starts_with(['/', ':']) && !is_unknown {
+                errors.add(
+                    format!("{}{place}/env/{variable}", task.pointer),
+                    "this file would be removed when the step ends; write an absolute path, or give the task a \
+                     `workspace`, a `directory` or `artifacts`",
+                );
+            }
+        }
+    }
 }
 
 /// Why a built-in step cannot have an `image`.

@@ -200,6 +200,9 @@ fn resolve(
         script_checks::check(definition, task, unread, errors);
     }
     task_env::check_pools(definition, task, errors);
+    if knows(&["workspace", "directory", "artifacts"]) {
+        super::built_in_step::check_written_files(definition, task, errors);
+    }
     super::ssh_step::check(definition, task, errors);
 }
 

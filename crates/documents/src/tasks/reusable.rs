@@ -9,6 +9,7 @@ use escapement_domain::braces;
 use escapement_domain::json::quoted;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::script::InterpreterSource;
 use escapement_domain::task::texts::{
     INPUT_KEY_SEPARATOR as KEY_SEPARATOR, INPUT_PREFIX as PREFIX, JSON_INPUTS, standard_credentials,
 };
@@ -40,6 +41,8 @@ struct Input {
     is_literal: bool,
     /// Whether a value that is written in the task is masked.
     is_credential: bool,
+    /// What a valid value looks like, for the error that replaces the schema's.
+    expected: Option<String>,
 }
 
 /// The file of a step.
@@ -76,6 +79,7 @@ impl Input {
             errors.add(field.pointer_to("credential"), "expected `true` or `false`");
             return None;
         };
+        let expected = keywords.remove("expected").and_then(|it| it.as_str().map(str::to_owned));
         // As for a parameter, it only repeats whether there is a default.
         keywords.retain(|keyword, value| keyword != "required" || *value != default.is_none());
 
@@ -88,7 +92,7 @@ impl Input {
             ParameterSchema::cached(&schema.to_string()).map_err(|error| (error.pointer, error.detail))
         };
         checked.map_err(|(within, detail)| errors.add(format!("{}{within}", field.pointer), detail)).ok()?;
-        Some(Self { schema, default, is_literal, is_credential })
+        Some(Self { schema, default, is_literal, is_credential, expected })
     }
 
     /// Checks a value, and returns it in the shape that the schema asks for, as JSON text.
@@ -120,7 +124,8 @@ impl Input {
         let is_known = !braces::occur_in(&shaped) || self.schema["type"] == "string" && text.is_none();
         if is_known && let Err(error) = ParameterSchema::cached(&self.schema.to_string()).ok()?.check(&shaped)
         {
-            errors.add(format!("{}{}", value.pointer, error.pointer), error.detail);
+            let detail = self.expected.as_ref().map_or(error.detail, |it| format!("expected {it}"));
+            errors.add(format!("{}{}", value.pointer, error.pointer), detail);
         }
         Some(shaped)
     }
@@ -441,7 +446,40 @@ pub(super) fn read(
         extension.uses = name;
         extension.credentials = credentials;
     });
+    check_standard(&action, fields, errors);
     Some(action)
+}
+
+/// Refuses another interpreter for a standard step, and inputs that break the `needs` or `excludes` of its file.
+fn check_standard(action: &Action, fields: &Fields<'_>, errors: &mut ValidationErrors) {
+    let Some(step) = action.extension().uses.as_deref().and_then(standard_step) else { return };
+    if is_current(action) != Some(true) {
+        return;
+    }
+    if action.script().is_some_and(|script| script.interpreter == InterpreterSource::Field) {
+        let mut detail = format!("the step `{}` is written in Bash, and takes no `interpreter`", step.name);
+        if step.name == "ssh" {
+            detail.push_str("; begin the remote script with a line such as `#!/usr/bin/env python3`");
+        }
+        errors.add(fields.pointer_to("interpreter"), detail);
+    }
+
+    let is_given = |input: &str| {
+        let value = action.env().and_then(|env| env.get(&format!("{PREFIX}{}", input.to_ascii_uppercase())));
+        // The value of a reference may be empty.
+        value.filter(|it| !braces::occur_in(it)).map(|it| !it.is_empty())
+    };
+    for (rule, is_wrong_if_given) in [("needs", false), ("excludes", true)] {
+        for (input, other) in step.document[rule].as_object().into_iter().flatten() {
+            let other = other.as_str().unwrap_or_default();
+            if is_given(input) == Some(true) && is_given(other) == Some(is_wrong_if_given) {
+                errors.add(
+                    format!("{}/{input}", fields.pointer_to("with")),
+                    format!("`{input}` {rule} `{other}`"),
+                );
+            }
+        }
+    }
 }
 
 /// Reads `credentials`, in which a task keeps the declarations of its copy of a step.

@@ -3,19 +3,21 @@
 //! A task that keeps an earlier copy of the step is left as it is.
 
 use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::task::definition::{Definition, Delivery};
 use escapement_domain::task::script::Script;
 use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::StepWork;
+use escapement_domain::workflow::{Step, StepWork};
 use escapement_formats::json::{Field, ValidationErrors, escaped, shown};
 use escapement_security::references;
 
 use super::placed_actions;
 use super::reusable::is_current;
 
-/// The step needs five seconds of it to kill the remote processes, and to see them end.
-const KILL_GRACE_DEFAULT: Span = Span::seconds(10);
-const KILL_GRACE_MIN: Span = Span::seconds(5);
+const KILL_GRACE_DEFAULT: Span = Span::seconds(40);
+/// If the connection is silent, the other host kills the script after 30 seconds, and the attempt must not end earlier.
+const KILL_GRACE_MIN: Span = Span::seconds(35);
+/// The exit code of `ssh` after it has lost the connection.
+const CONNECTION_EXIT_CODE: u16 = 255;
 const COMMAND: &str = "INPUT_COMMAND";
 const DIRECTORY: &str = "INPUT_DIRECTORY";
 
@@ -51,14 +53,33 @@ fn fill_action(action: &mut Action) {
             if is_absolute && input.is_empty() {
                 *input = process.directory.take().unwrap_or_default();
             }
-            // The step takes a final `/` for the sign of an empty value.
-            while input.len() > 1 && input.ends_with('/') {
-                input.pop();
-            }
         }
         Action::Container(container, _) => _ = container.kill_grace.get_or_insert(KILL_GRACE_DEFAULT),
         _ => {}
     }
+
+    // The step takes a final `/` for the sign of an empty value.
+    let Some(input) = action.env_mut().and_then(|env| env.get_mut(DIRECTORY)) else { return };
+    while input.len() > 1 && input.ends_with('/') {
+        input.pop();
+    }
+}
+
+/// Whether an attempt is repeated after it was stopped, was lost or has lost its connection.
+fn repeats_interrupted_attempts(definition: &Definition, step: Option<&Step>) -> bool {
+    let (retry, retry_on) = match step.and_then(|step| step.retry.map(|retry| (retry, &step.retry_on))) {
+        Some(own) => own,
+        None => (definition.retry, &definition.retry_on),
+    };
+    let covers_interruptions = retry_on.as_ref().is_none_or(|on| {
+        let mut codes = on.exit_codes.iter();
+        on.signal
+            || on.timeout
+            || on.other
+            || codes.any(|it| (it.first..=it.last).contains(&CONNECTION_EXIT_CODE))
+    });
+    let delivery = step.and_then(|step| step.extension.delivery).unwrap_or(definition.delivery);
+    retry.max_attempts > 1 && covers_interruptions || delivery != Delivery::AtMostOnce
 }
 
 /// Refuses what would not reach the other host.
@@ -86,6 +107,16 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
                     "it starts in the home directory; use `script`, or give the step `directory: \"~\"`",
                 );
             }
+            let mut steps = definition.action.steps().iter();
+            let step = steps.find(|step| step.action().is_some_and(|own| std::ptr::eq(own, action)));
+            // A polled command is a check, which is written to be repeated.
+            if step.and_then(Step::poll).is_none() && repeats_interrupted_attempts(definition, step) {
+                refuse(
+                    COMMAND,
+                    "a `command` cannot be stopped, so a retry could run beside it; use `script`, or set \
+                     `delivery: at_most_once` and a `retry_on` with only exit codes below 255",
+                );
+            }
             if !references(command).is_empty() {
                 refuse(COMMAND, "this secret would be on a command line; use `script`, and pass it in `env`");
             }
@@ -101,9 +132,10 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
             }
         }
 
-        if action.kill_grace().is_some_and(|grace| grace < KILL_GRACE_MIN) {
-            let detail =
-                format!("the step `ssh` needs at least {KILL_GRACE_MIN} to end the remote processes");
+        if command.is_empty() && action.kill_grace().is_some_and(|grace| grace < KILL_GRACE_MIN) {
+            let detail = format!(
+                "the step `ssh` needs at least {KILL_GRACE_MIN} to end the remote processes if the connection is lost"
+            );
             errors.add(format!("{place}/kill_grace"), detail);
         }
     }

@@ -277,6 +277,9 @@ impl<'a> Program<'a> {
         launch.args.extend_from_slice(&action.args);
         if let Some(step) = action.extension.script.as_ref().filter(|script| script.is_built_in()) {
             launch.is_built_in_step = true;
+            if self.workspace.is_none() && action.directory.is_none() && action.artifacts.is_empty() {
+                launch.env.insert("ESCAPEMENT_DISCARDS_FILES".into(), "true".into());
+            }
             launch.args.extend([RUN_STEP.to_owned(), step.text.clone()]);
             launch.env.insert(JSON_INPUTS.into(), action.env.get(JSON_INPUTS).cloned().unwrap_or_default());
         } else if let Some(script) = &action.extension.script {

@@ -15,10 +15,15 @@ pub(super) fn split(path: &str) -> (&str, &str) {
 }
 
 /// Refuses a path in which the value of a reference may have led to another folder than the task meant.
-pub(super) fn check_path(input: &str, path: &str) -> Result<(), Failure> {
+fn check_path(input: &str, path: &str) -> Result<(), Failure> {
     let reason = if path.contains("://") {
         // It is not repeated, because it may have a password.
         return Err(Failure(format!("{input}: expected a path; the server belongs in `{input}_server`")));
+    } else if path.split('/').next().is_some_and(|first| first.contains(':')) {
+        return Err(Failure(format!(
+            "{input}: expected a path, and not `HOST:PATH`; the server belongs in `{input}_server`. If the `:` is part \
+             of a name, begin the path with `./`"
+        )));
     } else if path.is_empty() || path.contains("//") {
         "has an empty part"
     } else if format!("/{path}/").contains("/../") {
@@ -29,6 +34,17 @@ pub(super) fn check_path(input: &str, path: &str) -> Result<(), Failure> {
         return Ok(());
     };
     Err(Failure(format!("{input}: {path:?} {reason}")))
+}
+
+/// Checks `to`.
+pub(super) fn check_target(path: &str) -> Result<(), Failure> {
+    check_path("to", path)?;
+    if path.contains(WILDCARDS) {
+        return Err(Failure(format!(
+            "to: {path:?} has a wildcard; name one file, or a folder that ends with `/`"
+        )));
+    }
+    Ok(())
 }
 
 /// The files that `from` names.
@@ -103,6 +119,6 @@ pub(super) struct Target {
     /// The temporary path of the previous attempt, whose file remains if that was killed.
     pub(super) abandoned: String,
     pub(super) size: u64,
-    /// The permissions of the file that it replaces, so that a private file stays private.
+    /// The permissions of the file that it replaces, or else of its source, so that a private file stays private.
     pub(super) mode: Option<u32>,
 }

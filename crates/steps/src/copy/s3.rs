@@ -224,6 +224,11 @@ impl Place for Bucket<'_> {
 
     fn entry(&self, path: &str) -> io::Result<Option<Entry>> {
         let found = match self.get(path, true) {
+            // The response to HEAD has no body, and only that tells a missing bucket from a missing key.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.get(path, false),
+            found => found,
+        };
+        let found = match found {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             found => found?.meta,
         };

@@ -296,7 +296,9 @@ impl Place for Server<'_> {
             return Err(io::Error::other("the server does not report its size"));
         }
         let version = format!("sftp {}", found.mtime.unwrap_or(0));
-        Ok(Some(Entry { kind, size: found.len(), mode: found.permissions.map(|it| it & 0o777), version }))
+        // A server without permissions reports only the type.
+        let mode = found.permissions.map(|it| it & 0o777).filter(|it| *it != 0);
+        Ok(Some(Entry { kind, size: found.len(), mode, version }))
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Read;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use serde_json::Value;
@@ -183,7 +184,7 @@ fn a_stopped_copy_leaves_nothing() {
 #[test]
 fn a_listed_name_cannot_leave_the_folder() {
     let setup = Setup::new();
-    for name in [&b"x/../../a.csv"[..], b"/a.csv", b"\xff.csv"] {
+    for name in [&b"x/a.csv"[..], b"/a.csv", b"\xff.csv"] {
         assert!(refusal(setup.copy_all(&|_| {}, Some(name))).contains("is not UTF-8, or has `/`"));
     }
 }
@@ -206,11 +207,41 @@ fn a_path_that_may_be_a_mistake_is_refused() {
         ("*/a.csv", "out/", "several folders"),
         ("in/a.csv", "in/", "the same file"),
         ("in/a.csv", "out//a.csv", "an empty part"),
+        ("in/a.csv", "out/*.bak", "has a wildcard"),
         ("out/../in/a.csv", "out/", "has `..`"),
     ] {
         assert!(refusal(setup.copy(from, to)).contains(reason), "{from} to {to}");
     }
     assert_eq!(setup.delivered(), ["a.csv=old"]);
+}
+
+#[test]
+fn a_path_in_the_style_of_scp_is_refused() {
+    for path in ["deploy@files.example:in/a.csv", "files:/in/", "files:"] {
+        assert!(check_target(path).is_err() && Selection::parse(path).is_err(), "{path}");
+    }
+    assert!(check_target("./10:30.csv").is_ok() && check_target("in/10:30.csv").is_ok());
+}
+
+#[test]
+fn a_copy_that_would_be_discarded_is_refused() {
+    let mut setup = Setup::new();
+    setup.attempt.discards_files = true;
+    let inputs = Inputs::of(&json!({ "from": setup.path("in/missing.csv"), "to": "a.csv" }));
+    assert!(refusal(connect_and_copy(&inputs, &setup.attempt)).contains("would be removed"));
+    setup.copy("in/a.csv", "out/").unwrap();
+}
+
+#[test]
+fn a_new_file_has_the_permissions_of_its_source() {
+    let setup = Setup::new();
+    for (path, mode) in [("in/a.csv", 0o700), ("in/b.csv", 0o700), ("out/a.csv", 0o600)] {
+        fs::set_permissions(setup.path(path), fs::Permissions::from_mode(mode)).unwrap();
+    }
+    setup.copy("in/*", "out/").unwrap();
+
+    let mode = |path| fs::metadata(setup.path(path)).unwrap().permissions().mode() & 0o777;
+    assert_eq!([mode("out/a.csv"), mode("out/b.csv")], [0o600, 0o700]);
 }
 
 #[test]

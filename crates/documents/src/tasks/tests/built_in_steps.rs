@@ -75,3 +75,51 @@ fn a_password_is_masked_even_if_it_looks_like_a_switch() {
     let masked = masked_values(&mut accepted(&task).action);
     assert_eq!(masked, [("literal.INPUT_PASSWORD".to_owned(), "none".to_owned())]);
 }
+
+#[test]
+fn a_file_that_would_be_discarded_is_refused() {
+    for (uses, input, with) in [
+        ("copy", "to", json!({ "from": "/a", "to": "a.csv" })),
+        ("sql", "csv", json!({ "url": "sqlite:/a", "query": "select 1", "csv": "{{run.date}}.csv" })),
+        ("sql", "url", json!({ "url": "sqlite:a?mode=rwc", "query": "select 1" })),
+    ] {
+        let task = json!({ "name": "a", "uses": uses, "with": with });
+        refused(&task, &format!("/with/{input}"), "would be removed");
+        for (field, value) in
+            [("workspace", json!(true)), ("directory", json!("/srv")), ("artifacts", json!(["*"]))]
+        {
+            let mut task = task.clone();
+            task[field] = value;
+            accepted(&task);
+        }
+    }
+    accepted(
+        &json!({ "name": "a", "uses": "copy", "with": { "from": "/a", "to": "a", "to_server": "s3://b" } }),
+    );
+}
+
+#[test]
+fn a_literal_mistake_is_refused_when_the_task_is_saved() {
+    for (input, value) in [
+        ("to", "s3://shop/a.csv"),
+        ("to", "deploy@files:in/a.csv"),
+        ("to", "~/in/"),
+        ("to", "/in/*.bak"),
+        ("from", "files:a.csv"),
+        ("to_server", "s3://shop/prefix?region=a"),
+        ("from_server", "ftp://files"),
+    ] {
+        let mut task =
+            json!({ "name": "a", "workspace": true, "uses": "copy", "with": { "from": "/a", "to": "/b" } });
+        task["with"][input] = value.into();
+        refused(&task, &format!("/with/{input}"), "expected");
+    }
+
+    let mut task = query(json!({}));
+    task["with"]["load"] = "/a.csv".into();
+    refused(&task, "/with/load", "needs `table`");
+    task = query(json!({}));
+    task["with"]["csv"] = "/a.csv".into();
+    task["with"]["json"] = "/a.json".into();
+    refused(&task, "/with/csv", "excludes `json`");
+}

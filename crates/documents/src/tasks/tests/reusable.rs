@@ -58,7 +58,7 @@ fn the_directory_of_the_step_ssh_is_on_the_other_host_unless_the_task_keeps_an_e
         let action = definition_json(&accepted(task))["action"]["steps"]["b"]["action"].take();
         json!([action["directory"], action["env"]["INPUT_DIRECTORY"], action["kill_grace"]])
     };
-    assert_eq!(directories(&task), json!([null, "/srv", "10s"]));
+    assert_eq!(directories(&task), json!([null, "/srv", "40s"]));
     exported(&task);
 
     task["steps"]["b"]["script"] = "echo earlier".into();
@@ -77,8 +77,32 @@ fn what_would_not_reach_the_other_host_is_refused() {
     refused(&task, "/with/command", "home directory");
 
     let mut task = using(json!("ssh"), json!({ "host": "a", "script": "true" }));
-    task["kill_grace"] = "1s".into();
-    refused(&task, "/kill_grace", "at least 5s");
+    task["kill_grace"] = "30s".into();
+    refused(&task, "/kill_grace", "at least 35s");
+}
+
+#[test]
+fn a_command_that_may_still_run_is_not_retried() {
+    let step = json!({ "uses": "ssh", "with": { "host": "a", "command": "backup" } });
+    let mut task = json!({ "name": "a", "retry": { "max_attempts": 2 }, "steps": { "b": step } });
+    refused(&task, "/steps/b/with/command", "could run beside it");
+    task["delivery"] = "at_most_once".into();
+    refused(&task, "/steps/b/with/command", "could run beside it");
+    task["retry"]["retry_on"] = json!({ "exit_codes": [255] });
+    refused(&task, "/steps/b/with/command", "could run beside it");
+    task["retry"]["retry_on"] = json!({ "exit_codes": [75] });
+    accepted(&task);
+
+    task = json!({ "name": "a", "retry": { "max_attempts": 2 }, "steps": { "b": step } });
+    task["steps"]["b"]["retry"] = json!({ "max_attempts": 1 });
+    exported(&task);
+}
+
+#[test]
+fn a_standard_step_takes_no_interpreter() {
+    let mut task = using(json!("ssh"), json!({ "host": "a", "script": "print(1)" }));
+    task["interpreter"] = "python3".into();
+    refused(&task, "/interpreter", "#!/usr/bin/env python3");
 }
 
 #[test]

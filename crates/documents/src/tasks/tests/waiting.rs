@@ -41,7 +41,7 @@ fn what_cannot_work_is_refused_at_its_field() {
         (json!({ "wait": "1m", "timeout": "1h" }), "timeout"),
         (json!({ "script": "ls", "poll": poll, "retry": 3 }), "poll"),
         (json!({ "approval": {}, "poll": poll }), "poll"),
-        (json!({ "uses": "copy", "with": { "from": "/srv/a", "to": "a" }, "poll": poll }), "poll"),
+        (json!({ "uses": "copy", "with": { "from": "/srv/a", "to": "/a" }, "poll": poll }), "poll"),
         (json!({ "script": "ls", "poll": { "every": "2h", "within": "1h" } }), "poll/every"),
     ] {
         assert_eq!(pointers(&workflow(step.clone())), [format!("/steps/0/{field}")], "{step}");
