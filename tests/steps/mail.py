@@ -62,7 +62,7 @@ def mail_server(mailbox: Mailbox, **options: Any) -> Iterator[str]:
         server.stop()
 
 
-def send(terminal: Terminal, url: str, env: dict[str, str] | None = None, **inputs: object) -> Outcome:
+def send(terminal: Terminal, url: str, env: dict[str, str] | None = None, /, **inputs: object) -> Outcome:
     return try_task(terminal, {"uses": "mail", "with": INPUTS | inputs, "env": env or {}}, secrets={"smtp": url})
 
 
