@@ -276,7 +276,7 @@ async fn the_form_of_an_approval_has_its_parameters_and_keeps_them_after_a_mista
     }
     for (verb, replicas) in [("approve", "3"), ("approve", "4"), ("reject", "3")] {
         let late = submit(&api, &format!("/approvals/{id}/{verb}"), Admin, &fields(replicas)).await;
-        let page = follow(&api, &late).await;
+        let page = super::follow(&api, &late).await;
         assert!(page.contains("was not recorded") && page.contains("already approved by ada"), "{page}");
     }
     let step = api.get(&format!("/api/executions/{id}")).await.expect(200);
