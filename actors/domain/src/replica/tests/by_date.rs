@@ -416,13 +416,15 @@ fn an_after_in_a_list_passes_on_the_times_and_dates_of_its_predecessor() {
     add_listed(&mut world, listed, PRICES);
     world.create(chained.0, &after(&[listed.0], AfterCondition::AllSucceeded), None);
     add_listed(&mut world, second, chained);
-    world.load(PRICES, 0, "1");
-    for task in [listed, chained, second] {
-        world.succeed_with(task, "null");
+    for day in [0, 1] {
+        world.load(PRICES, day, "1");
+        for task in [listed, chained, second] {
+            world.succeed_with(task, "null");
+        }
     }
 
-    world.now += 3 * 86_400_000;
-    world.rerun(PRICES, 0).expect("started");
+    world.now += 3 * DAY;
+    world.rerun(PRICES, 1).expect("started");
     let values = |world: &World, task| {
         let open = world.running(task).expect("it runs");
         let dates =
@@ -431,7 +433,7 @@ fn an_after_in_a_list_passes_on_the_times_and_dates_of_its_predecessor() {
         (at, world.replica.previous_scheduled_at(&open), dates.map(|it| it.date))
     };
     let expected = values(&world, PRICES);
-    assert_eq!(expected.0, time_of(PRICES, 0));
+    assert_eq!(expected.0, time_of(PRICES, 1));
 
     world.succeed_with(PRICES, "1");
     for task in [listed, chained] {
