@@ -66,19 +66,14 @@ pub(super) fn check_written_files(definition: &Definition, task: &Field<'_>, err
             }
             Some("sql") => {
                 written.extend(["INPUT_CSV", "INPUT_JSON"].map(|variable| (variable, input(variable))));
-                let sqlite = input("INPUT_URL").strip_prefix("sqlite:").filter(|it| it.contains("mode=rwc"));
-                written.extend(sqlite.map(|path| match input("INPUT_DATABASE") {
-                    "" => ("INPUT_URL", path),
-                    path => ("INPUT_DATABASE", path),
-                }));
             }
             _ => {}
         }
 
         for (variable, path) in written {
-            // A reference may be an absolute path, and `:memory:` is no file.
+            // A reference may be an absolute path.
             let is_unknown = path.starts_with("{{") && !path.starts_with("{{run.");
-            if !path.is_empty() && !path.starts_with(['/', ':']) && !is_unknown {
+            if !path.is_empty() && !path.starts_with('/') && !is_unknown {
                 errors.add(
                     format!("{}{place}/env/{variable}", task.pointer),
                     "this file would be removed when the step ends; write an absolute path, or give the task a \

@@ -81,7 +81,6 @@ fn a_file_that_would_be_discarded_is_refused() {
     for (uses, input, with) in [
         ("copy", "to", json!({ "from": "/a", "to": "a.csv" })),
         ("sql", "csv", json!({ "url": "sqlite:/a", "query": "select 1", "csv": "{{run.date}}.csv" })),
-        ("sql", "url", json!({ "url": "sqlite:a?mode=rwc", "query": "select 1" })),
     ] {
         let task = json!({ "name": "a", "uses": uses, "with": with });
         refused(&task, &format!("/with/{input}"), "would be removed");
