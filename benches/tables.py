@@ -125,6 +125,13 @@ def trying(reports: list[Report]) -> str:
     return table(["`try`, median ms", "`bash`", "difference", "largest difference"], [row])
 
 
+def sql(reports: list[Report]) -> str:
+    [report] = reports
+    rows = [[work, *(report[work][field] for field in ("step_s", "psql_s", "ratio", "peak_mib"))]
+            for work in ("export", "load")]
+    return table([f"{report['rows']:,} rows", "`sql`, seconds", "psql", "ratio", "peak MiB"], rows)
+
+
 def waits(reports: list[Report]) -> str:
     [report] = reports
     row = beside_floor("% of a core", report["cpu_percent"], report["floor"])
@@ -134,6 +141,7 @@ def waits(reports: list[Report]) -> str:
 # Each script, which has a section of the same name: the options of its runs, and the function that writes the section.
 SCRIPTS: dict[str, tuple[list[str], Callable[[list[Report]], str]]] = {
     "try": ([""], trying),
+    "sql": ([""], sql),
     "jobs": ([""], jobs),
     "failures": ([""], failures),
     "campaigns": ([""], campaigns),
