@@ -343,3 +343,10 @@ mod tests {
         assert!(is_damage(&read_part(&mut &bytes[..]).expect_err("truncated")));
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("compaction": BaseHeader);
+}

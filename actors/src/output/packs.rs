@@ -502,3 +502,10 @@ impl Packs {
         Ok(removed)
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("output": Pack, PackGroup, crate::output::OutputPage);
+}

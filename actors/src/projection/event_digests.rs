@@ -142,3 +142,10 @@ impl Projections {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("event_digests": EventDigest);
+}

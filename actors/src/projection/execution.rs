@@ -630,3 +630,14 @@ fn outcome_of(ended: &AttemptEnded) -> Outcome {
         None => Outcome::Cancelled,
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+    use crate::projection::aggregates::ExecutionAggregates;
+    use crate::projection::execution_summary::TaskEntry;
+    use crate::projection::models::Checkpoint;
+    use crate::projection::statistics::Statistics;
+
+    escapement_pins::pin!("read_models": ExecutionRow, Statistics, ExecutionAggregates, TaskEntry, Checkpoint);
+}

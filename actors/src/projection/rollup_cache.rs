@@ -497,3 +497,10 @@ impl Projections {
         Ok(self.core().storage.write(batch)?)
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("rollups": Header, Rollup);
+}

@@ -230,3 +230,10 @@ impl Projections {
         Ok(found)
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("summaries": Summary);
+}

@@ -386,3 +386,10 @@ mod tests {
         assert_eq!(read_artifacts(&path, 1, 4, 2).unwrap(), b"bc");
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("spool": Chunk);
+}

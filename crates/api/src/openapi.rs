@@ -251,3 +251,19 @@ fn operations(paths: &mut Paths) -> impl Iterator<Item = &mut Operation> {
             .flatten()
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_description_is_pinned() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/pins/openapi.json");
+        let found: Value = serde_json::from_str(&served()).expect("JSON");
+        if std::env::var_os("UPDATE_EXPECT").is_some() {
+            return std::fs::write(path, format!("{found:#}\n")).expect("the file is writable");
+        }
+        let pinned: Value = serde_json::from_slice(&std::fs::read(path).expect("the file")).expect("JSON");
+        assert!(found == pinned, "run this test with UPDATE_EXPECT=1, and review the changes of {path}");
+    }
+}

@@ -178,3 +178,10 @@ impl Reply {
         codec::decode::<_, FRAME_BYTES_MAX>("peer reply", bytes)
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("peers": PeerRequest, Reply);
+}

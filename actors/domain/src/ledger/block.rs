@@ -112,3 +112,10 @@ impl Block {
         Ok(Self { entries: entries.into_iter().map(entry).collect(), counted })
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("ledger_blocks": StoredEntry, Counts);
+}

@@ -285,3 +285,10 @@ impl Rows {
         changes
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("ledger_rows": TaskRow, WaitRow, Calendars);
+}

@@ -543,3 +543,16 @@ fn read_notifications(header: &Header, reader: &mut dyn Read) -> Result<Notifica
         (0..header.trackers).map(|_| read_part("snapshot incidents", reader)).collect::<Result<_, _>>()?;
     Ok(all)
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+    use crate::incident::Tracker;
+    use crate::replica::hooks::StoredHook;
+    use crate::replica::placement::rates::KeyWindow;
+    use crate::shard::Residency;
+
+    escapement_pins::pin!("snapshot": Header, Tenant, Chunk, Execution, placement::Worker, Window, Bulk, Backfill, CalendarsSnapshot,
+        chains::ChainsSnapshot, placement::QueueSnapshot, KeyWindow, Security, Notifications, Tracker, Alerts, WorkflowRun,
+        Publication, StoredHook, Residency);
+}

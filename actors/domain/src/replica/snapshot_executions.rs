@@ -180,3 +180,17 @@ fn read_whole(expected: &Expected<'_>, reader: &mut dyn Read) -> Result<Part, Sn
     let definition = definition.cloned();
     Ok(Part(open, rules, definition))
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+    use crate::codec;
+
+    impl Serialize for Part {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            BorrowedPart(&self.0, self.1.as_deref(), self.2.as_ref()).serialize(serializer)
+        }
+    }
+
+    escapement_pins::pin!("snapshot_executions": Part);
+}

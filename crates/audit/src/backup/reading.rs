@@ -446,3 +446,10 @@ impl Iterator for Records<'_> {
         self.pull().transpose()
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("backup": AttemptFile);
+}

@@ -202,3 +202,10 @@ impl<'a> ShardService<'a> {
         }
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("shard_link": LinkRequest, LinkError);
+}

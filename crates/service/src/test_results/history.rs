@@ -433,3 +433,10 @@ fn message_limit(bytes_so_far: usize) -> usize {
         _ => 0,
     }
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("test_history": RunRecord);
+}

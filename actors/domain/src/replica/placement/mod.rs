@@ -26,7 +26,7 @@ mod parking;
 mod queue;
 mod rate_limit;
 mod rate_window;
-mod rates;
+pub(super) mod rates;
 mod readiness;
 mod reservations;
 mod shares;
