@@ -113,14 +113,12 @@ impl DiskSpaceWatch {
     }
 
     /// Whether dispensable files should be removed. It is not cached, so that each removal shows at once.
-    #[doc(hidden)]
     pub fn is_near_reserve(&self) -> bool {
         self.usable_and_reserve()
             .is_some_and(|(usable, reserve)| usable < reserve.saturating_mul(NEAR_RESERVES))
     }
 
     /// The free bytes that pruning does not need, if they are known, and the reserve for running work. It is not cached.
-    #[doc(hidden)]
     pub fn usable_and_reserve(&self) -> Option<(u64, u64)> {
         let state_bytes = self.reading.lock().state_bytes;
         let space = self.disk.space().ok()?;

@@ -26,12 +26,10 @@
 
 pub mod agent;
 pub mod attempt;
-#[doc(hidden)]
 pub mod concurrency;
 pub mod disk_space;
 pub mod dispatcher;
 pub mod event_log;
-#[doc(hidden)]
 pub mod host_samples;
 pub mod intent;
 pub mod machine;

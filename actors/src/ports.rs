@@ -67,7 +67,6 @@ pub trait DiskMonitor: Send + Sync + 'static {
     /// Returns the most recently measured disk usage of the node's data.
     fn used(&self) -> DiskUse;
     /// Returns the usage of everything else in the node's directory.
-    #[doc(hidden)]
     fn used_besides(&self) -> DiskUseExtension {
         DiskUseExtension::default()
     }
@@ -99,7 +98,6 @@ pub struct DiskUse {
 
 /// The bytes of a node's directory that [`DiskUse`] does not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct DiskUseExtension {
     /// The workspaces of runs.
     pub workspaces: u64,

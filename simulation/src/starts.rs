@@ -19,7 +19,6 @@ use crate::timers::timer_tasks;
 
 /// A request about the work of one task.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum StartCall {
     /// Start jobs. More than one are a bulk start.
     Run {
@@ -42,7 +41,6 @@ pub enum StartCall {
     /// Retry all its failed executions, or cancel all its open ones.
     Bulk(escapement_domain::bulk_operation::BulkAction),
     /// Give its waiting jobs its current definition, and resume it.
-    #[doc(hidden)]
     ResumeWithLatest,
 }
 

@@ -19,7 +19,6 @@ pub const CALL_TREE_ENTRIES_MAX: usize = 50_000;
 
 /// The place of an execution's artifacts and test cases in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StepPath {
     /// The step's name, after the steps and items that called its workflow, as in `build/0/compile`. `None` for a plain task.
     pub step: Option<Arc<str>>,

@@ -34,7 +34,6 @@ pub const ENDED_MAX: usize = 32;
 
 /// What an operation does to each execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum BulkAction {
     /// Gives it another attempt.
     Retry,
@@ -64,7 +63,6 @@ impl BulkAction {
 
 /// An operation and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BulkOperation {
     /// Its id.
     pub id: CommandId,
@@ -99,7 +97,6 @@ pub struct BulkOperation {
     /// How it ended.
     pub end: Option<BulkEnd>,
     /// What its retries change, as the JSON object of their request.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub correction: Option<crate::task::sealed::Sealed>,
 }
@@ -162,7 +159,6 @@ impl BulkOperation {
 
 /// The end of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BulkEnd {
     /// When it ended.
     pub at: Timestamp,
@@ -172,7 +168,6 @@ pub struct BulkEnd {
 
 /// Why an execution was not retried or cancelled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Refusal {
     /// A request for it alone would have been rejected like this.
     Rejected(Rejection),
@@ -206,7 +201,6 @@ impl fmt::Display for Refusal {
 
 /// The refusals of one kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RefusalGroup {
     /// The first of them.
     pub refusal: Refusal,
@@ -218,7 +212,6 @@ pub struct RefusalGroup {
 
 /// What a batch does with one execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum BulkStep {
     /// Retries it.
     Retry(Box<Reopening>),
@@ -230,7 +223,6 @@ pub enum BulkStep {
 
 /// A request about an operation of the client's tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum BulkRequest {
     /// Starts it.
     Start(Box<BulkOperation>),
@@ -269,7 +261,6 @@ impl BulkRequest {
 
 /// What a batch has done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BatchOutcome {
     /// The executions that it retried or cancelled.
     pub done: Vec<ExecutionId>,
@@ -281,7 +272,6 @@ pub struct BatchOutcome {
 
 /// A change of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum BulkEvent {
     /// A bulk retry or cancellation started.
     Started(Box<BulkOperation>),

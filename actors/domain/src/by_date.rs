@@ -50,7 +50,6 @@ impl Occurrence {
     }
 
     /// Its business date, if it is the run of a join by date.
-    #[doc(hidden)]
     #[must_use]
     pub fn date(self) -> Option<Day> {
         let Self::Joined { end } = self else { return None };
@@ -314,7 +313,6 @@ impl From<DateEvent> for Event {
 
 impl Event {
     /// The fact, if the event is about dates.
-    #[doc(hidden)]
     #[must_use]
     pub fn date_event(&self) -> Option<&DateEvent> {
         match self {
@@ -324,7 +322,6 @@ impl Event {
     }
 
     /// Whether it ends a try of a `poll`, which is repeated without having failed.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_try(&self) -> bool {
         matches!(self, Self::TaskRetry { ended, .. } if ended.failure.is_none())

@@ -4,7 +4,6 @@ macro_rules! capabilities {
     ($($(#[$description:meta])* $name:ident = $format:literal,)*) => {
         /// A feature or a rule that applies from a format version on.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Capability {
             $($(#[$description])* $name,)*
         }
@@ -179,61 +178,42 @@ capabilities! {
     /// An attempt on a host is overdue only when its supervisor has had the time to end it.
     TimeoutMargins = 24,
     /// A call that can overtake once the running executions of its task have ended is in no deadlock.
-    #[doc(hidden)]
     DeferredOvertaking = 25,
     /// The error of an overdue reboot says that output may be missing.
-    #[doc(hidden)]
     UnsentOutput = 25,
     /// The memory accounts count every collection that a tenant can fill.
-    #[doc(hidden)]
     CompleteAccounts = 25,
     /// A decision reads a bounded amount of values, and all starts, retries and grants are metered.
-    #[doc(hidden)]
     BoundedDecisions = 25,
     /// A task is rewound to the time of a clock correction, however much later its turn comes.
-    #[doc(hidden)]
     GaplessRewinds = 25,
     /// Occurrences can be resolved, compaction snapshots have the ledger, and all missing occurrences open incidents.
-    #[doc(hidden)]
     Verdicts = 25,
     /// A timed pause ends at its time, however much later that is recorded.
-    #[doc(hidden)]
     PunctualPauses = 25,
     /// Defaults, titles and calls can refer to their run, and any text to its task's name.
-    #[doc(hidden)]
     RunReferences = 25,
     /// Business days and dates, weekdays in calendars, and the zone of an `after` trigger.
-    #[doc(hidden)]
     BusinessDays = 25,
     /// Joins by date, `wait` and `poll` steps, reruns, and deadlines that reach back.
-    #[doc(hidden)]
     DateDependencies = 25,
     /// A task can be given to another owner.
-    #[doc(hidden)]
     OwnerChanges = 25,
     /// The usual duration of a workflow counts only the time in which one of its steps runs.
-    #[doc(hidden)]
     BusyDurations = 25,
     /// A manual retry takes its turn and keeps its values, jobs can be corrected, and holds apply after a wait.
-    #[doc(hidden)]
     RetryRules = 25,
     /// The test history has the time that the names of a split spend outside of their cases.
-    #[doc(hidden)]
     SuiteTimes = 25,
     /// A pool can have named members.
-    #[doc(hidden)]
     PoolMembers = 25,
     /// With `if_offline: fail`, an attempt on a host that is out of contact ends after its timeout.
-    #[doc(hidden)]
     SilentTimeouts = 25,
     /// Alert rules on hosts, on short runs and on trends.
-    #[doc(hidden)]
     ResourceAlerts = 25,
     /// A restore ends the drains of nodes, and the steps of a new run wait no longer than their task would.
-    #[doc(hidden)]
     FreshRestores = 25,
     /// An execution that waits for its turn also waits for a leased attempt that has timed out.
-    #[doc(hidden)]
     AwaitedOverruns = 25,
     /// A condition, a matrix, a call or a parameter cannot read a value that was masked or cut.
     AlteredValues = 26,

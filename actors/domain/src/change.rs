@@ -33,7 +33,6 @@ pub const GROUP_PREFIX: &str = "change-";
 
 /// A task or a setting.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Subject {
     /// A calendar. Each kind refers only to those before it.
     Calendar(Arc<str>),
@@ -57,7 +56,6 @@ pub enum Subject {
 
 /// The value of a [`Subject`] at one time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Saved {
     /// A calendar.
     Calendar(Arc<Calendar>),
@@ -76,13 +74,11 @@ pub enum Saved {
     /// A quarantine or an exclusion.
     Exemption(Box<Exemption>, Since<24>),
     /// The capacity and the members of a pool that has any.
-    #[doc(hidden)]
     Pool(u32, Vec<Arc<str>>, Since<25>),
 }
 
 impl Saved {
     /// This value of a pool with other members.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_members(self, members: &[Arc<str>]) -> Self {
         match self {
@@ -97,7 +93,6 @@ impl Saved {
 
 /// A task at one time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SavedTask {
     /// Its definition.
     #[serde(serialize_with = "Sealed::serialize_definition")]
@@ -115,7 +110,6 @@ pub struct SavedTask {
 
 /// What a restored task takes over from the deleted one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Lineage {
     /// Its owner.
     pub owner: Arc<str>,
@@ -155,7 +149,6 @@ pub struct Lineage {
 
 /// An event about a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ChangeEvent {
     /// The next event replaces or deletes this value.
     Replaced(Subject, Saved),

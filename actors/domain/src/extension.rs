@@ -31,7 +31,6 @@ use crate::workflow::{HostOrder, Workspace, WorkspaceUse};
 
 /// Later variants of [`Request`](crate::command::Request).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RequestExtension {
     /// A request about memory limits.
     Memory(MemoryRequest, Since<24>),
@@ -48,19 +47,14 @@ pub enum RequestExtension {
     /// Changes an exemption of a task's tests.
     Exemption(Box<ExemptionChange>, crate::identifier::TaskId, Since<24>),
     /// Closes the task's occurrence at this time, for this reason. The proposer has checked its verdict.
-    #[doc(hidden)]
     Resolve(crate::identifier::TaskId, crate::timestamp::Timestamp, Arc<str>, Since<25>),
     /// Gives a task to this owner, if it still has this version.
-    #[doc(hidden)]
     ChangeOwner(crate::identifier::TaskId, Arc<str>, u32, Since<25>),
     /// A request about dates.
-    #[doc(hidden)]
     Date(Box<crate::by_date::DateRequest>, Since<25>),
     /// Gives a task's waiting jobs its definition, if it still has this version.
-    #[doc(hidden)]
     Redefine(crate::identifier::TaskId, u32, Vec<ExecutionId>, Since<25>),
     /// Creates a pool, or sets its capacity and its members.
-    #[doc(hidden)]
     PutPool(Arc<str>, u32, Vec<Arc<str>>, Since<25>),
     /// Lets an open run go on without a step that waits. An ended run skips a step in its retry.
     SkipStep(ExecutionId, Box<crate::workflow::StepSkip>, Since<26>),
@@ -68,7 +62,6 @@ pub enum RequestExtension {
 
 /// Later variants of [`Event`](crate::event::Event).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum EventExtension {
     /// An event about memory limits.
     Memory(Box<MemoryEvent>, Since<24>),
@@ -83,25 +76,18 @@ pub enum EventExtension {
     /// An exemption of a task's tests was changed.
     Exemption(Box<ExemptionChange>, crate::identifier::TaskId, Since<24>),
     /// The task's occurrence at this time was closed, for this reason.
-    #[doc(hidden)]
     Resolved(crate::identifier::TaskId, crate::timestamp::Timestamp, Arc<str>, Since<25>),
     /// A task went from the first owner to the second.
-    #[doc(hidden)]
     OwnerChanged(crate::identifier::TaskId, Arc<str>, Arc<str>, Since<25>),
     /// An event about dates.
-    #[doc(hidden)]
     Date(Box<crate::by_date::DateEvent>, Since<25>),
     /// A waiting job got this version of its task, and the defaults of new parameters.
-    #[doc(hidden)]
     ExecutionRedefined(crate::identifier::TaskId, ExecutionId, u32, Option<Arc<Binding>>, Since<25>),
     /// After an approval or a wait, a run waits for the end of a hold or an enforced calendar.
-    #[doc(hidden)]
     RunHeld(crate::identifier::TaskId, ExecutionId, Since<25>),
     /// The pool that has just been put has these members.
-    #[doc(hidden)]
     PoolMembers(Arc<str>, Vec<Arc<str>>, Since<25>),
     /// An execution that is about to start got these members of its pools.
-    #[doc(hidden)]
     MembersAssigned(crate::identifier::TaskId, ExecutionId, Arc<Members>, Since<25>),
     /// The record's actor let a run go on without a step.
     StepSkipped(crate::identifier::TaskId, ExecutionId, Box<crate::workflow::StepSkip>, Since<26>),
@@ -130,7 +116,6 @@ impl EventExtension {
 
 /// Later variants of [`Rejection`](crate::response::Rejection).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
 pub enum RejectionExtension {
     /// A memory limit is reached. The request may be repeated with the same idempotency key.
     #[error(
@@ -144,18 +129,15 @@ pub enum RejectionExtension {
     #[error("there is no such bulk operation; only the latest ones are kept")]
     NoSuchBulkOperation(Since<24>),
     /// A rerun was rejected.
-    #[doc(hidden)]
     #[error("{0}")]
     Rerun(crate::by_date::RerunRejection, Since<25>),
     /// A job has a value of this parameter, which its task no longer declares.
-    #[doc(hidden)]
     #[error(
         "the job has a value for `{0}`, which its task no longer declares; retry it with `--unset {0}`, and pass the \
          value under its new name with `--param`"
     )]
     LostValue(Arc<str>, Since<25>),
     /// The capacity would exceed this number of members.
-    #[doc(hidden)]
     #[error("the capacity of the pool `{0}` cannot exceed the number of its members, which is {1}")]
     TooFewMembers(Arc<str>, u32, Since<25>),
     /// The name belongs to this other task of the tenant.
@@ -171,7 +153,6 @@ pub enum RejectionExtension {
 
 /// Later variants of [`SkipReason`](crate::event::SkipReason).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SkipReasonExtension {
     /// Its tenant, or the cluster, has reached its memory limit.
     MemoryFull(Since<24>),
@@ -185,7 +166,6 @@ pub enum SkipReasonExtension {
 
 /// Later variants of [`Kind`](crate::incident::Kind).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum KindExtension {
     /// The tenant or the cluster is near its memory limit.
     Memory(Since<24>),
@@ -205,7 +185,6 @@ pub enum KindExtension {
 
 /// Later variants of [`IncidentEvent`](crate::incident::IncidentEvent).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum IncidentEventExtension {
     /// A failure has a cause that its incident has not had. The flag says whether the notification reports such failures.
     CauseSeen(Subject, Detail, bool, Since<24>),
@@ -217,7 +196,6 @@ pub enum IncidentEventExtension {
 
 /// Later variants of [`Accepted`](crate::response::Accepted).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum AcceptedExtension {
     /// The executions of a [`StartRequest::Run`], in its order.
     Started(Vec<StartedJob>, Since<24>),
@@ -227,7 +205,6 @@ pub enum AcceptedExtension {
 
 /// Later variants of [`Requirement`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RequirementExtension {
     /// This work, on a host whose release knows [scripts](crate::agent::SCRIPTS_FACT).
     Scripts(Arc<Requirement>, Since<24>),
@@ -240,7 +217,6 @@ pub enum RequirementExtension {
 
 /// Later fields of [`Definition`](crate::task::definition::Definition).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DefinitionExtension {
     /// Whether it has an `env` of its own. The actions hold the variables.
     pub has_env: bool,
@@ -251,11 +227,9 @@ pub struct DefinitionExtension {
     /// Its `hosts.order`.
     pub host_order: Option<HostOrder>,
     /// The zone of its trigger, if it refers to its name, or to its run in a default, a title or a call. Otherwise those are text.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub offsets: Option<crate::schedule::ZoneOffsets>,
     /// Whether a parameter is secret or a file, or a reference is the base of a URL. An older release could not run it.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub has_special_values: bool,
     /// How long its artifacts are kept, in place of its `keep_executions`.
@@ -269,7 +243,6 @@ pub struct DefinitionExtension {
 
 /// Later fields of [`Activity`](crate::task::state::Activity).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ActivityExtension {
     /// The values that parameters take from earlier results, as a JSON object by pointer. `null` stands for one that
     /// was too long.
@@ -282,21 +255,18 @@ pub struct ActivityExtension {
 
 /// Later fields of a schedule or an event in a [`Trigger`](crate::task::trigger::Trigger).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TriggerExtension {
     /// What an event must satisfy besides the filter with pointers.
     pub filter: Option<crate::expression::Expression>,
     /// The values that it gives its task's parameters, as a JSON object.
     pub parameters: Option<Sealed>,
     /// Its business days, the start of its day, and the zone of an `after` trigger.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub dates: crate::schedule::DateRules,
 }
 
 /// Later fields of [`Backfill`](crate::replica::backfills::Backfill): the values of its runs, as JSON objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BackfillExtension {
     /// Those of its request, which take precedence.
     pub given: Option<Sealed>,
@@ -317,7 +287,6 @@ pub struct BackfillExtension {
 
 /// Later fields of [`Step`](crate::workflow::Step).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StepExtension {
     /// A human-readable description.
     pub description: String,
@@ -334,11 +303,9 @@ pub struct StepExtension {
     /// The number of [shards](crate::workflow::split) of each combination.
     pub split: Option<u32>,
     /// What it waits for. Its `work` is then [`Wait::WORK`](crate::workflow::Wait::WORK).
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub wait: Option<Box<crate::workflow::Wait>>,
     /// How its action is repeated.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub poll: Option<Box<crate::workflow::Poll>>,
     /// Replaces the task's `delivery`.
@@ -358,7 +325,6 @@ pub struct StepExtension {
 /// Later fields of [`ProcessAction`](crate::task::action::ProcessAction) and
 /// [`ContainerAction`](crate::task::action::ContainerAction).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ActionExtension {
     /// The script that the program or the entry point runs.
     pub script: Option<Script>,
@@ -369,19 +335,15 @@ pub struct ActionExtension {
     /// Whether it is the program of a step that [reboots](crate::agent::reboot) its host.
     pub reboots: bool,
     /// The name or the file of the reusable step that its script came from.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub uses: Option<String>,
     /// The directories before its `PATH`. A relative one is in its workspace.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub path: Vec<String>,
     /// The later fields of its workspace.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub checkout: Option<Box<crate::workflow::CheckoutOptions>>,
     /// The processors that a container may use, in thousandths.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub millicpus: Option<u32>,
     /// See [`Action::secrets_in_artifacts`](crate::task::action::Action::secrets_in_artifacts).
@@ -479,18 +441,15 @@ sparse! {
 
 /// Later fields of [`Calendar`](crate::schedule::calendar::Calendar).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CalendarExtension {
     /// Whether it applies to every way of starting a task, and not only to schedules.
     pub is_enforced: bool,
     /// Its windows that do not recur.
     pub dated_windows: Vec<DatedWindow>,
     /// Whether its days include weekdays, which an older release would ignore.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub has_weekdays: bool,
     /// The recent changes of its days while tasks have used it, oldest first. The state records them.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub edits: Vec<crate::schedule::CalendarEdit>,
     /// The names of its days and ranges, by their position in `days`.
@@ -500,7 +459,6 @@ pub struct CalendarExtension {
 
 /// Later fields of [`Binding`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BindingExtension {
     /// The key of a job.
     pub key: Option<Arc<str>>,
@@ -539,11 +497,9 @@ pub struct BindingExtension {
     /// Its shard, if its step has `split`.
     pub shard: Option<Box<crate::workflow::split::TestShard>>,
     /// Whether its latest manual retry changed its values, or gave its workflow the current definition.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub is_corrected: bool,
     /// The members of pools that its latest attempt got.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub members: Option<Arc<Members>>,
     /// See [`RunRole::dates`](crate::counting::RunRole::dates).

@@ -16,7 +16,6 @@ pub const GRANTS_MAX: usize = 1_000;
 
 /// A role on the tasks that have all of some labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Grant {
     /// A user's `sub`, `key:NAME` or `group:NAME`.
     pub subject: Arc<str>,
@@ -37,7 +36,6 @@ footprint! {
 
 /// A grant in the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StoredGrant {
     /// The grant.
     pub grant: Grant,

@@ -25,7 +25,6 @@ const REMEMBERED_WORKERS_MAX: usize = 256;
 
 /// An event about a leased job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum LeaseEvent {
     /// A worker returned a job without starting it.
     HandedBack(Arc<str>, Option<Arc<str>>),

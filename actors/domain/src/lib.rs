@@ -35,16 +35,13 @@ pub mod activity;
 pub mod agent;
 pub mod alert;
 pub mod approval;
-#[doc(hidden)]
 pub mod braces;
 pub mod bulk_operation;
-#[doc(hidden)]
 pub mod by_date;
 pub mod capability;
 pub mod change;
 mod chunked_list;
 pub mod codec;
-#[doc(hidden)]
 pub mod collecting;
 pub mod command;
 pub mod configuration;
@@ -62,7 +59,6 @@ pub mod identifier;
 pub mod incident;
 pub mod json;
 pub mod lease;
-#[doc(hidden)]
 pub mod ledger;
 pub mod legal_hold;
 pub mod limits;

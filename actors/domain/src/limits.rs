@@ -147,7 +147,6 @@ pub const API_KEY_USE_RECORD_INTERVAL: Span = Span::hours(1);
 /// Pools of one tenant.
 pub const POOLS_MAX: usize = 1_000;
 /// Members of one pool.
-#[doc(hidden)]
 pub const POOL_MEMBERS_MAX: usize = 100;
 /// Limits of one tenant.
 pub const LIMITS_MAX: usize = 1_000;
@@ -180,7 +179,6 @@ pub const CALENDAR_WINDOWS_MAX: usize = 200;
 /// Future occurrences of one task that are manually skipped or moved.
 pub const OVERRIDES_PER_TASK_MAX: usize = 1_000;
 /// Bytes of definitions and values that one command reads to give jobs the current definition, apart from its first job.
-#[doc(hidden)]
 pub const REDEFINED_BYTES_MAX: usize = 256 * 1024;
 /// Instants of one backfill.
 pub const BACKFILL_INSTANTS_MAX: usize = 10_000;

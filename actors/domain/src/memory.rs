@@ -11,7 +11,6 @@ use crate::identifier::NodeId;
 
 /// What an operator has chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct MemorySettings {
     /// Whether new work is refused at a limit. Otherwise the cluster only warns.
     pub is_enforced: bool,
@@ -31,7 +30,6 @@ impl MemorySettings {
 
 /// The limits in effect. Each is `None` while it is neither set nor derivable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct MemoryLimits {
     /// The limit of all tenants together.
     pub cluster_bytes: Option<u64>,
@@ -41,7 +39,6 @@ pub struct MemoryLimits {
 
 /// The bytes that one tenant holds, or all together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MemoryUsage {
     /// Tasks, including those of unfinished bulks, and settings, agents, monitors and incidents.
     pub tasks: u64,
@@ -78,7 +75,6 @@ impl MemoryUsage {
 
 /// An account that is near its limit, or beyond it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct MemoryPressure {
     /// Whether it is the sum of all tenants.
     pub is_cluster: bool,
@@ -104,7 +100,6 @@ pub fn in_mebibytes(bytes: u64) -> String {
 
 /// A request about memory limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum MemoryRequest {
     /// Replaces the settings.
     Configure(MemorySettings),
@@ -116,7 +111,6 @@ pub enum MemoryRequest {
 
 /// An event about memory limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum MemoryEvent {
     /// The memory limits were set, or derived again because a node's memory changed.
     LimitsSet {

@@ -127,7 +127,6 @@ pub enum Bug {
 
 /// A bug that was added after release 0.3.0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Defect {
     /// An execution that has ended stays in its tenant's memory account.
     LeakedAccount,
@@ -200,47 +199,34 @@ pub enum Defect {
     /// A run succeeds although all of its hosts were skipped.
     HostlessSuccess,
     /// The ledger counts a failed execution as done.
-    #[doc(hidden)]
     DoneFailure,
     /// A later success hides the earlier problems of a task that is rarely due.
     ForgottenProblem,
     /// An occurrence that is skipped behind a run that never started is no problem.
     ToleratedStuckRun,
     /// The ledger leaves out the occurrences that misfired.
-    #[doc(hidden)]
     ForgottenMisfire,
     /// The ledger excuses every skipped occurrence.
-    #[doc(hidden)]
     ExcusedSkip,
     /// A join or a wait takes the latest success, whatever its date is.
-    #[doc(hidden)]
     StaleOutcome,
     /// Each further success of a predecessor runs a join again.
-    #[doc(hidden)]
     RepeatedDate,
     /// A rerun starts all of its tasks at once.
-    #[doc(hidden)]
     UnorderedRerun,
     /// Any event with its name ends a wait.
-    #[doc(hidden)]
     UnfilteredWait,
     /// A manual retry runs beside its task, whatever the overlap policy is.
-    #[doc(hidden)]
     OverlappingRetry,
     /// Queued runs with a watermark all start when their task begins to allow overlap.
-    #[doc(hidden)]
     OverlappingLoads,
     /// A run goes on after an approval, whatever holds its task.
-    #[doc(hidden)]
     UncheckedApproval,
     /// The automatic retries of a held task run.
-    #[doc(hidden)]
     UnheldRetry,
     /// Two holders of a pool get the same member.
-    #[doc(hidden)]
     SharedMember,
     /// An attempt on a silent host is given up before its timeout.
-    #[doc(hidden)]
     EarlySilentTimeout,
     /// A task gets a name that another task has.
     SharedName,

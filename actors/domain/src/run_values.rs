@@ -50,15 +50,12 @@ pub const NAMES: &[&str] = &[
     "previous_business_date",
 ];
 /// The start of a run's interval.
-#[doc(hidden)]
 pub const PREVIOUS_SCHEDULED_AT: &str = "previous_scheduled_at";
 /// A definition stores `{{task.name}}` as this value of the run, which older agents can substitute too.
-#[doc(hidden)]
 pub const TASK_NAME: &str = "task_name";
 /// The variables begin with this.
 pub const VARIABLE_PREFIX: &str = "ESCAPEMENT_RUN_";
 /// The value of a run that has its member of each pool, as in `{{run.member.staging}}`.
-#[doc(hidden)]
 pub const MEMBER: &str = "member";
 /// The dashboard's pages of executions.
 const PAGES_PATH: &str = "/executions/";
@@ -148,7 +145,6 @@ impl BusinessDates {
 
 /// The values of one run.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RunValues {
     id: ExecutionId,
     number: Option<u64>,
@@ -226,7 +222,6 @@ impl RunValues {
     }
 
     /// As [`RunValues::prepare_loan`], with the business days around the end of the loan.
-    #[doc(hidden)]
     pub fn prepare_dated_loan(
         order: &mut Order,
         definition: &Definition,
@@ -374,14 +369,12 @@ pub(crate) fn dates(face: Timestamp, zone: &str) -> [(String, Json); 10] {
 }
 
 /// Whether `run.NAME` has a value in a default, a title or a call. The state knows no URL, no checkout and no schedule.
-#[doc(hidden)]
 #[must_use]
 pub fn is_recorded(name: &str) -> bool {
     name == TASK_NAME || NAMES.contains(&name) && !matches!(name, "url" | "commit" | PREVIOUS_SCHEDULED_AT)
 }
 
 /// The variable with the member of a pool.
-#[doc(hidden)]
 #[must_use]
 pub fn member_variable(pool: &str) -> String {
     variable(&format!("{MEMBER}_{}", pool.replace(['-', '.'], "_")))

@@ -19,7 +19,6 @@ pub fn distance_within(left: &str, right: &str, limit: usize) -> Option<usize> {
 }
 
 /// As [`distance_within`], but swapping two neighbouring letters counts once.
-#[doc(hidden)]
 #[must_use]
 pub fn typos_within(left: &str, right: &str, limit: usize) -> Option<usize> {
     if left.len().abs_diff(right.len()) > limit {

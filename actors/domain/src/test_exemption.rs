@@ -26,7 +26,6 @@ pub const EXEMPTIONS_BYTES_MAX: usize = 40 * 1024;
 
 /// The case or run that is exempt.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Target {
     /// The case with this full name, in every step, matrix item and shard.
     Case(Arc<str>),
@@ -36,7 +35,6 @@ pub enum Target {
 
 /// The quarantine of a case, or the exclusion of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Exemption {
     /// The case or run.
     pub target: Target,
@@ -54,7 +52,6 @@ pub struct Exemption {
 
 /// A change of a task's exemptions, as a request and as an event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ExemptionChange {
     /// Adds or replaces an exemption.
     Set(Exemption),

@@ -43,7 +43,6 @@ pub fn names_cases(list: &str) -> bool {
 
 /// The state of a task's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TestHistoryHead {
     /// The sequence of the last part; 0 before the first.
     pub last: u64,
@@ -55,7 +54,6 @@ pub struct TestHistoryHead {
 
 /// A part of the record of one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TestRecordPart {
     /// The task.
     pub task: TaskId,

@@ -194,7 +194,6 @@ impl EventLog {
     }
 
     /// As [`EventLog::blocks_after`], but a block that is stored in the compact form stays in it.
-    #[doc(hidden)]
     pub fn compact_blocks_after(
         &self,
         tenant: TenantId,

@@ -66,7 +66,6 @@ pub struct OutputLine {
 
 impl OutputLine {
     /// Whether it stands for output whose file is damaged or missing.
-    #[doc(hidden)]
     #[must_use]
     pub fn marks_loss(&self) -> bool {
         self.stream == LineStream::System && self.text == LOST

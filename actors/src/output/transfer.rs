@@ -40,13 +40,11 @@ impl CapturedOutput {
     }
 
     /// Takes the ids and the tenants of the executions whose output was flushed since the last call.
-    #[doc(hidden)]
     pub fn take_flushed(&self) -> BTreeMap<ExecutionId, TenantId> {
         self.flushed_executions.lock().replace(BTreeMap::new()).unwrap_or_default()
     }
 
     /// The number of an attempt's packs, or 0 if some are known to be lost. Only `is_read` finds all damage.
-    #[doc(hidden)]
     #[must_use]
     pub fn intact_packs(&self, execution: ExecutionId, attempt: u32, is_read: bool) -> u32 {
         let keys = (execution, attempt, 0)..=(execution, attempt, u32::MAX);

@@ -63,12 +63,10 @@ pub trait ArtifactStore: Send + Sync + 'static {
     /// Reads a range. That of another node is found only if it is in an archive that both nodes use.
     fn read(&self, range: ArtifactRange) -> BoxFuture<'static, Result<Vec<u8>, ArtifactReadError>>;
     /// Those of some attempts whose artifacts this node has stored completely.
-    #[doc(hidden)]
     fn stored(&self, _keys: BTreeSet<ArtifactKey>) -> BoxFuture<'static, io::Result<BTreeSet<ArtifactKey>>> {
         Box::pin(async { Ok(BTreeSet::new()) })
     }
     /// The files that were uploaded for a tenant's parameters, and that this node has.
-    #[doc(hidden)]
     fn uploads(&self, _tenant: TenantId) -> BoxFuture<'static, io::Result<Vec<ArtifactKey>>> {
         Box::pin(async { Ok(Vec::new()) })
     }
@@ -94,7 +92,6 @@ pub trait ArtifactWriter: Send {
     /// As [`ArtifactWriter::write`].
     fn finish(self: Box<Self>) -> BoxFuture<'static, io::Result<()>>;
     /// Makes everything durable under another key. The key of an upload has its size, which may be known only at its end.
-    #[doc(hidden)]
     fn finish_as(self: Box<Self>, _key: ArtifactKey) -> BoxFuture<'static, io::Result<()>> {
         Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }

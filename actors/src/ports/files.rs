@@ -125,7 +125,6 @@ pub trait Files: Send + Sync + 'static {
     /// A failed sync is fatal and never retried.
     fn sync(&self) -> io::Result<()>;
     /// The first fatal error of any caller, if there was one.
-    #[doc(hidden)]
     fn fatal_error(&self) -> Option<io::Error> {
         None
     }

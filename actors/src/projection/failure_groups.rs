@@ -32,7 +32,6 @@ const BUFFERED_MAX: usize = if cfg!(test) { 100 } else { 1_000_000 };
 
 /// The failures of a task by cause.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct CauseCounts {
     /// All failures, including those in no group.
     pub total: u64,
@@ -46,7 +45,6 @@ pub struct CauseCounts {
 
 /// The failures with one cause.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct CauseCount {
     /// The cause.
     pub cause: Cause,

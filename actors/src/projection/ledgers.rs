@@ -375,7 +375,6 @@ impl Projections {
     ///
     /// # Errors
     /// [`Failure`] if the storage fails or a row cannot be read.
-    #[doc(hidden)]
     pub fn read_ledger(
         &self,
         tenant: TenantId,
@@ -393,7 +392,6 @@ impl Projections {
     ///
     /// # Errors
     /// As [`Projections::read_ledger`].
-    #[doc(hidden)]
     pub fn ledger_tasks(
         &self,
         tenant: TenantId,
@@ -426,7 +424,6 @@ impl Projections {
     ///
     /// # Errors
     /// As [`Projections::read_ledger`].
-    #[doc(hidden)]
     pub fn prune_verdicts(&self, cutoff: Timestamp) -> Result<usize, Failure> {
         let core = self.core();
         let mut removed = 0;

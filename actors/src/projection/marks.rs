@@ -27,7 +27,6 @@ const PAGE_STRIDES: usize = 16;
 
 /// A kind of record that can be found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub enum Mark {
     /// The reason of a wait.
     Wait,
@@ -45,7 +44,6 @@ pub enum Mark {
 
 /// Records with a mark, in the order of the search.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct MarkedPage {
     /// The records.
     pub records: Vec<Record>,

@@ -7,14 +7,12 @@ use super::execution::{AttemptRow, ExecutionRow, Outcome};
 
 impl AttemptRow {
     /// Whether it is a try of a `poll` that had to be repeated.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_try(&self) -> bool {
         self.outcome == Some(Outcome::Failed) && self.failure.is_none()
     }
 
     /// Its outcome as the API names it.
-    #[doc(hidden)]
     #[must_use]
     pub fn outcome_name(&self) -> Option<&'static str> {
         self.outcome.map(|outcome| if self.is_try() { "not_yet" } else { outcome.name() })

@@ -467,7 +467,6 @@ impl Projections {
     ///
     /// # Errors
     /// [`Failure`] if the storage fails.
-    #[doc(hidden)]
     pub fn store_synthetic_days(
         &self,
         tenant: TenantId,

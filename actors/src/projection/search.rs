@@ -40,7 +40,6 @@ const HASH_BITS: u32 = 76;
 
 /// One step of a search, which goes from the highest id to the lowest.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct SearchStep {
     /// Only executions with a lower id.
     pub before: Option<ExecutionId>,
@@ -63,7 +62,6 @@ pub type Match = (ExecutionId, u64);
 
 /// The result of a [`SearchStep`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Matches {
     /// The matches, in no order.
     pub found: Vec<Match>,

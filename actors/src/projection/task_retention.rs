@@ -28,7 +28,6 @@ impl Projections {
     ///
     /// # Errors
     /// [`Failure`] if the storage fails or a record cannot be read.
-    #[doc(hidden)]
     #[boxed]
     pub async fn own_retentions_before(
         &self,

@@ -30,7 +30,6 @@ use crate::task::overdue;
 const RETRY_DELAY: Span = Span::seconds(1);
 
 /// A leader whose caller advances its time.
-#[non_exhaustive]
 pub struct VirtualLeader {
     /// The new records. The caller drains them.
     pub records: Vec<Record>,

@@ -61,7 +61,6 @@ pub(crate) struct Nodes {
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
-#[doc(hidden)]
 pub enum RequestError {
     /// Try again; the next request goes to another node.
     #[error("{0}")]
@@ -73,7 +72,6 @@ pub enum RequestError {
 
 impl RequestError {
     /// Classifies a node's error by its HTTP status, also for the host inside that node.
-    #[doc(hidden)]
     pub fn of(status: u16, subcode: Option<Subcode>, reason: String) -> Self {
         match StatusCode::from_u16(status) {
             Ok(status) if status.is_client_error() && !matches!(status.as_u16(), 408 | 429) => {

@@ -27,7 +27,6 @@ impl DiskMonitor for AgentDisk {
 }
 
 /// The size and the free space of the disk with this path.
-#[doc(hidden)]
 pub fn disk_space(path: &Path) -> io::Result<Space> {
     let found = rustix::fs::statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
@@ -35,7 +34,6 @@ pub fn disk_space(path: &Path) -> io::Result<Space> {
 }
 
 /// Disk usage of a file or directory tree in bytes, or 0 if it has disappeared. Symbolic links are not followed.
-#[doc(hidden)]
 pub fn disk_usage(path: &Path) -> u64 {
     let Ok(top) = fs::symlink_metadata(path) else { return 0 };
     let mut blocks = top.blocks();
@@ -53,7 +51,6 @@ pub fn disk_usage(path: &Path) -> u64 {
 }
 
 /// Runs a measurement, and also returns how long to wait before the next one.
-#[doc(hidden)]
 pub fn paced<T>(measure: impl FnOnce() -> T) -> (T, Duration) {
     let began = SystemClock.monotonic();
     let measured = measure();

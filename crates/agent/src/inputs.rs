@@ -33,7 +33,6 @@ pub type InputSource =
     Arc<dyn Fn(AttemptId) -> BoxFuture<'static, Result<Vec<InputArtifact>, String>> + Send + Sync>;
 
 /// The source of a host that lists the inputs of an execution with `request`.
-#[doc(hidden)]
 pub fn input_source(
     request: impl Fn(ExecutionId) -> BoxFuture<'static, Result<Vec<InputArtifact>, RequestError>>
     + Send

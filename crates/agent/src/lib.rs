@@ -5,7 +5,6 @@
 //!
 //! Programs should use the HTTP API or an SDK rather than this crate.
 
-#[doc(hidden)]
 pub mod allocator;
 mod cluster;
 mod disk;
@@ -25,7 +24,6 @@ mod relocation;
 mod rotation;
 mod run;
 mod sampling;
-#[doc(hidden)]
 pub mod service_manager;
 mod settings;
 mod spool;
@@ -34,28 +32,16 @@ mod supervisors;
 mod unreported;
 mod workspaces;
 
-#[doc(hidden)]
 pub use cluster::RequestError;
-#[doc(hidden)]
 pub use disk::{disk_space, disk_usage, paced};
-#[doc(hidden)]
 pub use inputs::{InputSource, input_source};
-#[doc(hidden)]
 pub use journal::{TRAVERSABLE, create_directory};
-#[doc(hidden)]
 pub use ledger::DiskLedger;
-#[doc(hidden)]
 pub use memory::memory_total;
 pub use options::{RunOptions, check_file};
-#[doc(hidden)]
 pub use run::{run, run_on_thread};
-#[doc(hidden)]
 pub use sampling::sample_host;
-#[doc(hidden)]
 pub use settings::HostSettings;
-#[doc(hidden)]
 pub use supervisor::{SUPERVISE_ATTEMPT, supervise_attempt};
-#[doc(hidden)]
 pub use supervisors::DiskSupervisors;
-#[doc(hidden)]
 pub use workspaces::{WORKSPACES, sweeping_workspaces, sweeping_workspaces_on};

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 /// The rules of a host. A supervisor keeps those that it was started with. A proxy's URL may contain a password.
 #[derive(Clone, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct HostSettings {
     pub slots: u32,
     pub http: bool,

@@ -29,7 +29,6 @@ use parking_lot::Mutex;
 use super::disk::{AgentDisk, disk_usage, paced};
 
 /// The directory of workspaces, in that of a host.
-#[doc(hidden)]
 pub const WORKSPACES: &str = "workspaces";
 /// How long the workspace of a run that did not succeed is kept.
 const KEEP_FAILED: Duration = Duration::from_secs(24 * 3600);
@@ -53,7 +52,6 @@ pub fn sweeping_workspaces(cluster: Arc<dyn Cluster>, directory: &Path) -> Arc<d
 }
 
 /// As [`sweeping_workspaces`], on a disk that is already watched.
-#[doc(hidden)]
 pub fn sweeping_workspaces_on(
     cluster: Arc<dyn Cluster>,
     directory: &Path,

@@ -16,11 +16,9 @@ thread_local! {
 }
 
 /// The system's allocator, with a count. Install it with `#[global_allocator]`.
-#[doc(hidden)]
 pub struct CountingAllocator;
 
 /// The bytes that this thread has allocated, less those that it has freed.
-#[doc(hidden)]
 #[must_use]
 pub fn held_bytes() -> isize {
     HELD.get()

@@ -164,21 +164,18 @@ impl IdentityProvider {
     }
 
     /// The provider's host, for display.
-    #[doc(hidden)]
     pub fn name(&self) -> &str {
         let host = self.open_id.issuer.split('/').nth(2);
         host.unwrap_or(&self.open_id.issuer)
     }
 
     /// The session lifetime.
-    #[doc(hidden)]
     pub fn session(&self) -> Duration {
         self.open_id.session
     }
 
     /// Starts a sign-in with the given redirect URI. Returns the authorization URL and the state for the
     /// browser to keep.
-    #[doc(hidden)]
     pub async fn begin(&self, service: &Service, redirect_uri: &str) -> Result<(Url, Attempt), SignInError> {
         let metadata = self.metadata(service, METADATA_TTL).await?;
         let attempt = Attempt::fresh(service.entropy());
@@ -197,7 +194,6 @@ impl IdentityProvider {
     }
 
     /// Exchanges the authorization code and returns the user.
-    #[doc(hidden)]
     pub async fn finish(
         &self,
         service: &Service,

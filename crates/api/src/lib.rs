@@ -9,32 +9,21 @@
 //!
 //! Programs should use the HTTP API or an SDK rather than this crate.
 
-#[doc(hidden)]
 pub mod access;
 mod cursor;
-#[doc(hidden)]
 pub mod handlers;
 #[cfg(feature = "oidc")]
-#[doc(hidden)]
 pub mod identity_provider;
-#[doc(hidden)]
 pub mod middleware;
 mod openapi;
-#[doc(hidden)]
 pub mod pages;
 mod path_parameters;
-#[doc(hidden)]
 pub mod problem;
-#[doc(hidden)]
 pub mod request;
-#[doc(hidden)]
 pub mod router;
-#[doc(hidden)]
 pub mod routes;
 mod shards;
-#[doc(hidden)]
 pub mod site;
-#[doc(hidden)]
 pub mod streaming;
 
 use actix_web::http::header::LOCATION;

@@ -63,7 +63,6 @@ pub struct Content(web::Bytes);
 
 impl Content {
     /// The body as it was sent.
-    #[doc(hidden)]
     pub fn into_bytes(self) -> web::Bytes {
         self.0
     }

@@ -380,7 +380,6 @@ impl Archive {
     }
 
     /// Adds the tenant's name to a hash chain error.
-    #[doc(hidden)]
     pub fn broken(&self, error: HashChainError) -> AuditError {
         AuditError::Broken { tenant: self.name(error.tenant), fault: error }
     }

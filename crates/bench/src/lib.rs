@@ -183,7 +183,6 @@ fn parse_nodes(text: &str) -> Result<u64, String> {
 
 impl BenchCommand {
     /// Runs the benchmark and prints the report. Fails if anything was lost, duplicated or early.
-    #[doc(hidden)]
     pub fn run(self, connection: &ConnectionOptions, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let own_only = match self.bench {
             Bench::Restart => Some("`bench restart` only kills nodes that it started: remove --address"),

@@ -21,7 +21,6 @@ The context stores the paths of --ca-file and --token-file, and every command re
 
 /// Commands on contexts.
 #[derive(Debug, Subcommand)]
-#[non_exhaustive]
 pub enum ContextCommand {
     /// Create or replace a context
     #[command(after_long_help = PUT_EXAMPLES, visible_alias = "create", aliases = ["add", "set"])]

@@ -151,7 +151,6 @@ impl Request {
     }
 
     /// Sets the content of a file as the body.
-    #[doc(hidden)]
     pub fn file(mut self, content: Vec<u8>) -> Self {
         self.body = Some(("application/octet-stream", content.into()));
         self

@@ -26,7 +26,6 @@ const NAME_BYTES_MAX: usize = 64;
 /// How to reach one cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Context {
     pub addresses: Vec<String>,
     pub ca_file: Option<PathBuf>,
@@ -56,7 +55,6 @@ impl Context {
 /// The contents of the file.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Contexts {
     pub current: Option<String>,
     pub contexts: BTreeMap<String, Context>,
@@ -74,7 +72,6 @@ pub fn file() -> Option<PathBuf> {
 }
 
 /// The file with the members that a context has learned. Earlier releases reject unknown fields in `contexts_file`.
-#[doc(hidden)]
 #[must_use]
 pub fn members_file(contexts_file: &Path, name: &str) -> PathBuf {
     contexts_file.with_added_extension("members").join(name)

@@ -5,46 +5,26 @@
 //!
 //! Programs should use the HTTP API or an SDK rather than this crate.
 
-#[doc(hidden)]
 pub mod availability;
-#[doc(hidden)]
 pub mod client;
-#[doc(hidden)]
 pub mod colour;
-#[doc(hidden)]
 pub mod connection;
-#[doc(hidden)]
 pub mod contexts;
-#[doc(hidden)]
 pub mod discovery;
-#[doc(hidden)]
 pub mod event_stream;
-#[doc(hidden)]
 pub mod failure;
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod fixtures;
-#[doc(hidden)]
 pub mod format;
-#[doc(hidden)]
 pub mod members;
-#[doc(hidden)]
 pub mod problem;
-#[doc(hidden)]
 pub mod progress;
-#[doc(hidden)]
 pub mod response;
-#[doc(hidden)]
 pub mod screen;
-#[doc(hidden)]
 pub mod selection;
-#[doc(hidden)]
 pub mod system;
-#[doc(hidden)]
 pub mod table;
-#[doc(hidden)]
 pub mod terminal;
-#[doc(hidden)]
 pub mod zone;
 
 use std::pin::Pin;
@@ -56,7 +36,6 @@ use self::connection::ConnectionOptions;
 use self::failure::Failure;
 
 /// Runs a command's `work` with a client for the selected node.
-#[doc(hidden)]
 pub fn with_node<T>(
     options: &ConnectionOptions,
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
@@ -67,7 +46,6 @@ pub fn with_node<T>(
 }
 
 /// Like [`with_node`], but errors keep their released `code` and lose their subcode.
-#[doc(hidden)]
 pub fn with_client<T>(
     options: &ConnectionOptions,
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
@@ -76,7 +54,6 @@ pub fn with_client<T>(
 }
 
 /// One thread is enough for a client.
-#[doc(hidden)]
 pub fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -85,7 +62,6 @@ pub fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
 }
 
 /// A value's name on the command line and in the API.
-#[doc(hidden)]
 pub fn value_name(value: &impl ValueEnum) -> String {
     value.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
 }

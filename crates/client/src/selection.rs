@@ -28,7 +28,6 @@ pub fn set_context_option(name: &str) {
 }
 
 /// Where a command goes, and why.
-#[non_exhaustive]
 pub struct Selection {
     /// The context's name, if one was selected.
     pub name: Option<String>,

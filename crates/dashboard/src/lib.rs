@@ -71,9 +71,7 @@ use escapement_api::problem::Problem;
 use escapement_api::router::HandlerService;
 use escapement_api::site::base;
 use futures::future::LocalBoxFuture;
-#[doc(hidden)]
 pub use live::OpenPages;
-#[doc(hidden)]
 pub use routes::pages;
 
 const STYLE: &str = concat!(
@@ -100,7 +98,6 @@ const ASSETS: [(&str, &str, &str); 8] = [
 ];
 
 /// The dashboard, for the middleware.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Dashboard {
     submissions: forms::Submissions,

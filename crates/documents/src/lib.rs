@@ -4,7 +4,6 @@
 //!
 //! Programs should use the HTTP API or an SDK rather than this crate.
 
-#[doc(hidden)]
 pub mod files;
 mod icalendar;
 pub mod import;

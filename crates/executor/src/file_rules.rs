@@ -16,7 +16,6 @@ const TURN_SANDBOX_OFF: &str =
 
 /// A host's rules for files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FileRules {
     /// Confines programs, if set.
     pub sandbox: Option<Sandbox>,
@@ -40,7 +39,6 @@ pub struct FileRules {
 /// What confined programs may use, in addition to their attempt's directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Sandbox {
     /// Files and directories that they may read and execute.
     pub read: Vec<PathBuf>,

@@ -9,7 +9,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// The first error that is not transient.
-#[doc(hidden)]
 pub async fn retry_input<T, E: Display, F: Future<Output = Result<T, E>>>(
     request: impl Fn() -> F,
     is_transient: impl Fn(&E) -> bool,

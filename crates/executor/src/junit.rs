@@ -24,7 +24,6 @@ use self::collector::Collector;
 pub(crate) use self::collector::Origins;
 pub use self::names::{is_stand_in, numbered, undated};
 pub(crate) use self::observed::{Observed, Selection, commands_of};
-#[doc(hidden)]
 pub use self::results::hidden_times_of;
 pub use self::results::{AttemptResults, CaseCounts, CaseResult, CaseStatus, projects_of};
 pub use self::retries::{FAILED_SETUP, Retry, failed_in_setup};

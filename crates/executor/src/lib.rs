@@ -40,7 +40,6 @@ mod reloading;
 mod remote;
 mod removal;
 mod rules;
-#[doc(hidden)]
 pub mod running_programs;
 mod script;
 mod secrets;
@@ -69,13 +68,11 @@ pub use escapement_formats::schema::{ParameterSchema, check_schema_cost, count_p
 pub use file_rules::{FileRules, NO_SANDBOX_FACT, Sandbox};
 pub use files::{AttemptFiles, FileContent};
 pub use http::{HttpExecutor, Route};
-#[doc(hidden)]
 pub use input_retry::retry_input;
 pub use launcher::{LAUNCH_PROCESS, RUN_STEP, launch_process};
 pub use lease_token::LeaseToken;
 pub use parameters::{check_values, is_quick_to_check, with_checked_values};
 pub use process::{ArtifactExchange, InputArtifact, LauncherCommand, ProcessExecutor, run_of_workspace};
-#[doc(hidden)]
 pub use process::{WORKSPACES_FACT, evict, execution_of_directory, is_evicted};
 pub use remote::{RemoteOutput, prepare_remote_container};
 pub use removal::remove as remove_tree;
@@ -85,7 +82,6 @@ pub use secrets::{
     IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references,
     with_secrets,
 };
-#[doc(hidden)]
 pub use secrets::{literal_credentials, secret_values};
 pub use tenant_threads::{run_for_tenant, turn_for_tenant};
 pub use umask::keep_files_private;

@@ -55,7 +55,6 @@ use fork_client::ForkClient;
 use program::Program;
 pub(super) use rules::ResolvedRules;
 pub use workspace_directory::run_of_workspace;
-#[doc(hidden)]
 pub use workspace_directory::{WORKSPACES_FACT, execution_of_directory};
 
 /// How long a program on a node waits for the disk space with which it can start.

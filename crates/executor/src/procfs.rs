@@ -7,7 +7,6 @@ use std::{fs, io};
 
 /// Fields of `/proc/PID/stat`; see proc_pid_stat(5).
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProcessStat {
     /// Its id.
     pub pid: u32,

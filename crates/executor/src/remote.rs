@@ -63,7 +63,6 @@ impl Clock for LineClock {
 }
 
 /// Masks, splits and limits lines of output. The same lines with the same times always give the same chunks.
-#[non_exhaustive]
 pub struct RemoteOutput {
     transcript: Transcript,
     clock: Arc<LineClock>,

@@ -6,9 +6,7 @@
 mod balance;
 mod owners;
 pub(crate) mod part;
-#[doc(hidden)]
 pub mod quarantine_files;
-#[doc(hidden)]
 pub mod runner_arguments;
 pub(crate) mod splitter;
 #[cfg(test)]
@@ -41,7 +39,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// What the cluster knows about an attempt's tests.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TestPlan {
     /// Those of the whole suite, also for a shard.
     pub expectations: Expectations,

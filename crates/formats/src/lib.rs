@@ -5,17 +5,13 @@
 //!
 //! Programs should use the HTTP API or an SDK rather than this crate.
 
-#[doc(hidden)]
 pub mod container;
 pub mod csv;
 pub mod duration;
 pub mod json;
 pub mod lines;
-#[doc(hidden)]
 pub mod pattern;
-#[doc(hidden)]
 pub mod schema;
-#[doc(hidden)]
 pub mod shell;
 pub mod text;
 pub mod yaml;

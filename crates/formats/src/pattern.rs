@@ -58,19 +58,16 @@ impl ArtifactPattern {
     }
 
     /// Whether it matches a path, or a directory above that.
-    #[doc(hidden)]
     pub fn matches(&self, path: &str) -> bool {
         self.is_match(&path.split('/').fold(self.start(), |at, name| self.advance(&at, name)))
     }
 
     /// The positions in the working directory.
-    #[doc(hidden)]
     pub fn start(&self) -> Positions {
         self.skipping_any_depth([0])
     }
 
     /// The positions after the next name of a path. Everything below a match matches too.
-    #[doc(hidden)]
     pub fn advance(&self, positions: &Positions, name: &str) -> Positions {
         self.skipping_any_depth(positions.iter().filter_map(|&at| match self.components.get(at) {
             None | Some(Component::AnyDepth) => Some(at),
@@ -80,13 +77,11 @@ impl ArtifactPattern {
     }
 
     /// Whether the path that led to `positions` matches.
-    #[doc(hidden)]
     pub fn is_match(&self, positions: &Positions) -> bool {
         positions.contains(&self.components.len())
     }
 
     /// The only names that can match next, or `None` if the directory must be listed.
-    #[doc(hidden)]
     pub fn literals(&self, positions: &Positions) -> Option<Vec<&str>> {
         let literal = |at: &usize| match self.components.get(*at) {
             Some(Component::Literal(name)) => Some(name.as_str()),

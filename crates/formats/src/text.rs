@@ -40,7 +40,6 @@ pub fn read(mut from: impl Read) -> Result<String> {
 }
 
 /// Escapes every control character.
-#[doc(hidden)]
 #[must_use]
 pub fn visible(text: &str) -> String {
     if text.chars().any(char::is_control) {

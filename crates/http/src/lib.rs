@@ -15,7 +15,6 @@ mod tests;
 pub use control::ServerControl;
 #[cfg(feature = "oidc")]
 pub use escapement_api::IdentityProvider;
-#[doc(hidden)]
 pub use escapement_api::problem::Problem;
 pub use escapement_api::{HttpShardLink, OnceLink, tasks_schema};
 pub use server::{ServeError, ServeOptions, ServerHandle, listen, serve, serve_linked};

@@ -28,7 +28,6 @@ pub struct Secret {
 
 /// A role on the tasks that have certain labels.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Grant {
     /// The name, from the path.
     pub name: String,
@@ -156,7 +155,6 @@ pub struct DisabledUser {
 }
 
 /// A task of one owner.
-#[doc(hidden)]
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct OwnedTask {
     /// The task's id.

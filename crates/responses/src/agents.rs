@@ -73,7 +73,6 @@ pub struct Agent {
 
 /// Later fields of an [`Agent`]. A client reads both from the same JSON object.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct AgentExtension {
     /// When its drain ends automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -82,22 +81,18 @@ pub struct AgentExtension {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain_reason: Option<String>,
     /// Its load average of the last minute, divided by its processors. Absent without a recent sample.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<f64>,
     /// Its available memory. Absent without a recent sample.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_free_bytes: Option<u64>,
     /// The free space on the disk of its data directory. Absent without a recent sample.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_free_bytes: Option<u64>,
 }
 
 /// An execution that has ended on an agent.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct AgentResult {
     /// The task.
     #[schema(format = "uuid")]

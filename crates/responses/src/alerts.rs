@@ -44,7 +44,6 @@ pub struct Alert<Scope = TaskScope> {
 
 /// The fields of a rule on `result`, which [`Alert`] and its definition have gained since release 0.3.0.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct AlertExtension {
     /// For `result`, where it is required: a JSON Pointer to the number, such as `/bytes`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,18 +64,15 @@ pub struct AlertExtension {
     pub since: Option<String>,
     /// For `duration` with a `limit`, and `result` with `above` or `below`: a trend that will cross the limit within this
     /// time raises the alert too.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub within: Option<String>,
     /// For `duration`: judges each run instead of the median. A run that is unusually short for its task raises the alert.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub short: Option<bool>,
 }
 
 /// An alert rule with all of its fields.
 #[derive(Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ExtendedAlert<Scope = TaskScope> {
     /// Those of release 0.3.0.
     #[serde(flatten)]

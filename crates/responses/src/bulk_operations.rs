@@ -10,7 +10,6 @@ use crate::executions::NotRetried;
 
 /// The retry or cancellation of all executions that match a filter.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct BulkOperation {
     /// Its id.
     #[schema(format = "uuid")]
@@ -46,7 +45,6 @@ pub struct BulkOperation {
 
 /// A bulk operation's refusals of one kind.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct BulkRefusals {
     /// Their number.
     pub count: u64,
@@ -56,7 +54,6 @@ pub struct BulkRefusals {
 
 /// The executions in one batch of a bulk operation.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct BulkOutcomes {
     /// Those that were retried or cancelled.
     pub done: Vec<String>,

@@ -10,7 +10,6 @@ const PLACES_MAX: usize = 100;
 /// Executions of one step that failed in the same way: with the same error, and a last line of output that differs only in
 /// long numbers and in the host's name.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct FailureCause {
     /// One line that names the step, the hosts or items, and the error.
     pub summary: String,
@@ -32,7 +31,6 @@ pub struct FailureCause {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_allowed: bool,
     /// How the first attempt of that execution failed, if its error or its last line differs.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_cause: Option<String>,
 }

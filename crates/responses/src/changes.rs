@@ -9,7 +9,6 @@ use utoipa::ToSchema;
 
 /// One request that changed tasks or settings, or all requests of one `apply` or `undo`.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct RecordedChange {
     /// The `seq` of its first event.
     pub id: u64,
@@ -28,7 +27,6 @@ pub struct RecordedChange {
 
 /// What happened, or happens, to one task or setting.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct ChangePart {
     /// `task`, `calendar`, `pool`, `limit`, `notification`, `alert`, `hook`, `grant`, `secret`, `quarantine` or `exclusion`.
     pub kind: String,
@@ -53,7 +51,6 @@ pub struct ChangePart {
 
 /// What an undo did, or would do.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Undo {
     /// What is reverted; nothing if the change has been undone already.
     pub parts: Vec<ChangePart>,
@@ -71,7 +68,6 @@ pub struct Undo {
 
 /// The suppressed occurrences of one task.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct SuppressedOccurrences {
     /// The task.
     #[schema(format = "uuid")]

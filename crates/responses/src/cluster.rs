@@ -11,7 +11,6 @@ use utoipa::ToSchema;
 use crate::secrets::MasterKey;
 
 /// If an authenticated request has this header, its response has it too, with the API addresses of the members.
-#[doc(hidden)]
 pub const MEMBERS_HEADER: &str = "x-escapement-members";
 
 /// The cluster's members and leader.
@@ -127,7 +126,6 @@ pub struct Disk {
 
 /// Later fields of a [`Disk`]. A client reads both from the same JSON object.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct DiskExtension {
     /// Size of the workspaces of runs. Only in the response of `get_cluster_status`, and absent for a node of 0.4.0 or earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -141,7 +139,6 @@ pub struct DiskExtension {
 
 /// A part of the handover of a node's output and artifacts.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct NodeHandover {
     /// The executions that this part has checked.
     pub checked: u64,

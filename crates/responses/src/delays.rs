@@ -6,7 +6,6 @@ use utoipa::ToSchema;
 
 /// The time of an execution from its scheduled time to its end, or until now.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct DelayExplanation {
     /// One sentence about its start and its deadline.
     pub summary: String,
@@ -25,7 +24,6 @@ pub struct DelayExplanation {
 
 /// A time in which an execution did one thing.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct DelayPeriod {
     /// When it began.
     pub from: String,

@@ -14,7 +14,6 @@ use crate::executions::Execution;
 
 /// Later fields of an [`Execution`]. A client reads both from the same JSON object.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct ExecutionExtension {
     /// The key with which it was started. Absent in leases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,19 +56,15 @@ pub struct ExecutionExtension {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_task_name: Option<String>,
     /// In the response to a start: what its requester should know, with the remedy.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// The member that its latest attempt got of each pool that has members. A step also uses those of its run.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<String, String>,
     /// While its program runs: the CPU time so far, from a sample that is a few seconds old. Absent in lists.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running_cpu_seconds: Option<f64>,
     /// While its program runs: the memory of all its processes in that sample. Absent in lists.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running_memory_bytes: Option<u64>,
 }
@@ -86,7 +81,6 @@ impl ExecutionExtension {
 
 /// An execution with all of its fields.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct ExtendedExecution {
     /// Those of release 0.3.0.
     #[serde(flatten)]

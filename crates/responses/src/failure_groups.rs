@@ -6,7 +6,6 @@ use utoipa::ToSchema;
 
 /// The executions that match a filter.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct ExecutionCount {
     /// Their number.
     pub count: u64,
@@ -20,7 +19,6 @@ impl From<u64> for ExecutionCount {
 
 /// The executions of a task that are `failed`, `timed_out` or `lost`, by cause.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct FailureGroups {
     /// Their number.
     pub total: u64,
@@ -36,7 +34,6 @@ pub struct FailureGroups {
 
 /// Failures whose errors differ only in numbers and ids.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct FailureGroup {
     /// Selects them as the filter `cause`.
     pub cause: String,

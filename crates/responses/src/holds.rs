@@ -7,7 +7,6 @@ use utoipa::ToSchema;
 
 /// A task with its hold. The OpenAPI document lists these fields in `Task`.
 #[derive(Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TaskWithHold<Task> {
     /// The released fields.
     #[serde(flatten)]
@@ -19,7 +18,6 @@ pub struct TaskWithHold<Task> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pause_effect: Option<PauseEffect>,
     /// The verdict of its newest open occurrence that failed or is missing.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verdict: Option<String>,
     /// Why it cannot run although it is active.
@@ -29,7 +27,6 @@ pub struct TaskWithHold<Task> {
 
 /// Why the executions of a task do not begin.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct TaskHold {
     /// `held` for a pause with a hold, or else `calendar` for an enforced calendar.
     pub reason: String,
@@ -41,7 +38,6 @@ pub struct TaskHold {
 
 impl TaskHold {
     /// What an approver should know.
-    #[doc(hidden)]
     #[must_use]
     pub fn approval_note(&self) -> String {
         match self.calendar.as_ref().zip(self.until.as_ref()) {
@@ -77,7 +73,6 @@ impl<Task> TaskWithHold<Task> {
 
 /// A calendar with its state. The OpenAPI document lists these fields in `Calendar`.
 #[derive(Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CalendarWithState<Calendar> {
     /// The released fields.
     #[serde(flatten)]
@@ -92,7 +87,6 @@ pub struct CalendarWithState<Calendar> {
 
 /// The present state of an enforced calendar.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct CalendarState {
     /// Whether it allows work.
     pub open: bool,

@@ -24,7 +24,6 @@ pub mod executions;
 pub mod failure_groups;
 pub mod holds;
 pub mod hooks;
-#[doc(hidden)]
 pub mod ledger;
 pub mod limits;
 mod list;

@@ -9,7 +9,6 @@ use utoipa::ToSchema;
 /// Distinguishes errors that share a released `code`. No subcode has the name of a code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Subcode {
     /// The caller lacks `tasks.read`.
     ReadPermissionRequired,

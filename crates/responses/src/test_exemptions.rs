@@ -7,7 +7,6 @@ use utoipa::ToSchema;
 
 /// The quarantine of a test case, or the exclusion of a run from flakiness.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct TestExemption {
     /// The full name of the quarantined case.
     #[schema(required = true)]

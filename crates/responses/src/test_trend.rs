@@ -11,7 +11,6 @@ use crate::test_results::{TestCase, TestCounts, TestStatus};
 string_enum! {
     /// What has become of a test case that failed at least once.
     #[derive(Debug, Serialize, ToSchema)]
-    #[non_exhaustive]
     pub enum TestGroup {
         /// It began to fail in the last 7 runs.
         NewlyFailing = "newly_failing",
@@ -26,7 +25,6 @@ string_enum! {
 
 /// The test results of a task's latest runs.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct TestTrend {
     /// The runs, from the oldest.
     pub runs: Vec<TestRun>,
@@ -45,7 +43,6 @@ pub struct TestTrend {
 
 /// A test case that is quarantined now.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct QuarantinedTest {
     /// Its name after those of its suites.
     pub full_name: String,
@@ -61,7 +58,6 @@ pub struct QuarantinedTest {
 
 /// The test results of a run in the context of its task's history.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct TestSummary {
     /// The run, also for one of its steps; null if it has no results of its own.
     pub run: Option<TestRun>,
@@ -75,7 +71,6 @@ pub struct TestSummary {
 
 /// The test cases whose messages differ only in numbers and ids.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct TestCause {
     /// Pass as `cause` to list the cases.
     pub cause: String,
@@ -91,7 +86,6 @@ pub struct TestCause {
 
 /// The totals of one run.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct TestRun {
     /// Its execution, which retention may have removed.
     #[schema(format = "uuid")]
@@ -125,7 +119,6 @@ pub struct TestRun {
 
 /// Numbers of test cases by group.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct TestGroupCounts {
     /// Cases that began to fail in the last 7 runs.
     pub newly_failing: usize,
@@ -141,7 +134,6 @@ pub struct TestGroupCounts {
 
 /// One test case over the runs.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct TestCaseTrend {
     /// Its group.
     #[schema(value_type = TestGroup)]

@@ -56,7 +56,6 @@ pub struct StoredOutput {
 
 /// The executions of a bulk start.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct StartedExecutions {
     /// Their ids, in the order of the request.
     pub ids: Vec<String>,
@@ -75,7 +74,6 @@ impl StartedExecutions {
 
 /// The result of a search for a start.
 #[derive(Debug, Default, Serialize, ToSchema)]
-#[non_exhaustive]
 pub struct FoundStart {
     /// The execution that it became or joined, which may have been pruned since. For a bulk start, the first.
     #[schema(required = true)]
@@ -89,7 +87,6 @@ pub struct FoundStart {
 
 /// The response to a worker's reports and its request for executions.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct ExchangeResponse {
     /// The result of each report, in the order of the request.
     pub reports: Vec<ReportResult>,
@@ -108,7 +105,6 @@ impl ExchangeResponse {
 /// A lease with only the fields that a worker needs. They mean the same as those of `Leased`.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[allow(missing_docs, reason = "field comments become part of the OpenAPI document")]
-#[non_exhaustive]
 pub struct LeasedJob {
     pub id: String,
     pub task_id: String,
@@ -174,7 +170,6 @@ impl LeasedJob {
 
 /// The result of the report on one attempt.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct ReportResult {
     /// The execution.
     pub id: String,
@@ -207,7 +202,6 @@ impl ReportResult {
 
 /// The error that a separate request would have had.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct ReportError {
     /// The HTTP status.
     pub status: u16,

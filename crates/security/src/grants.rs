@@ -23,7 +23,6 @@ pub const TASK_PERMISSIONS: [Permission; 6] = [
 
 /// A grant, with its role looked up in this node's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct GrantedRole {
     /// The role; `None` for [`RUNNER`].
     pub role: Option<Role>,

@@ -12,15 +12,12 @@ pub mod agent_credentials;
 mod api_key;
 mod cluster_key;
 mod code;
-#[doc(hidden)]
 pub mod credentials;
 mod data_key;
-#[doc(hidden)]
 pub mod expiry;
 pub mod grants;
 mod jwt_provider;
 mod keys;
-#[doc(hidden)]
 pub mod masking;
 mod open_id;
 mod permission;
@@ -29,7 +26,6 @@ pub mod reloadable;
 mod secret_file;
 mod session_cookie;
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod testing;
 mod tls;
 mod token;

@@ -155,7 +155,6 @@ pub struct CustomRoles(pub Vec<Role>);
 
 impl CustomRoles {
     /// The built-in and the custom roles.
-    #[doc(hidden)]
     #[must_use]
     pub fn all(&self) -> Vec<Role> {
         let auditor = Some(Role::auditor()).filter(|it| self.0.iter().all(|own| own.name() != it.name()));

@@ -71,7 +71,6 @@ struct GroupClaims<'a> {
 
 /// What a valid token says.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct VerifiedToken {
     /// Its holder.
     pub principal: Principal,

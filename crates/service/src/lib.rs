@@ -46,7 +46,6 @@ pub mod caller;
 pub mod changes;
 pub mod cluster;
 mod consistency;
-#[doc(hidden)]
 pub mod dates;
 pub mod delays;
 pub mod error;
@@ -54,7 +53,6 @@ pub mod executions;
 mod feature;
 mod form_commands;
 pub mod hooks;
-#[doc(hidden)]
 pub mod ledger;
 pub mod limits;
 mod listing;
@@ -74,7 +72,6 @@ mod submit;
 pub mod tasks;
 pub mod test_results;
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod testing;
 #[cfg(test)]
 mod tests;

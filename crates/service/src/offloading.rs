@@ -54,7 +54,6 @@ pub(crate) fn are_slow_values(declared: &BTreeMap<String, Parameter>, body: Node
 
 /// A kind of read that can load much. A read that has a turn may wait only for one of a later kind, or it could deadlock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LargeRead {
     /// A report.
     Report,

@@ -169,7 +169,6 @@ pub trait ReadModels: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`HistoryError`], also while the ledger is catching up.
-    #[doc(hidden)]
     fn read_ledger(
         &self,
         _tenant: TenantId,
@@ -183,7 +182,6 @@ pub trait ReadModels: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`HistoryError`].
-    #[doc(hidden)]
     fn ledger_tasks(
         &self,
         _tenant: TenantId,
@@ -392,12 +390,10 @@ pub trait Outputs: Send + Sync + 'static {
         async { None }.boxed()
     }
     /// Whether a node did not respond to the last request for artifacts.
-    #[doc(hidden)]
     fn is_unresponsive(&self, _node: NodeId) -> bool {
         false
     }
     /// How much a node has of each file, where 0 is none. With `is_read`, it verifies its output. `None` if it does not respond.
-    #[doc(hidden)]
     fn extents(
         &self,
         _node: NodeId,
@@ -407,7 +403,6 @@ pub trait Outputs: Send + Sync + 'static {
         async { None }.boxed()
     }
     /// Has a node fetch files from others, and resolves when they are on its disk.
-    #[doc(hidden)]
     fn fetch(&self, _node: NodeId, _copies: Vec<FileCopy>) -> BoxFuture<'_, Result<(), String>> {
         async { Err("it keeps no copies".into()) }.boxed()
     }

@@ -20,7 +20,6 @@ use super::key_copies;
 
 /// The file in a data directory that holds its keys.
 pub(crate) const DATA_KEY: &str = "data.key";
-#[doc(hidden)]
 pub const ENCRYPTED_SINCE: u8 = Capability::Encryption.since();
 
 /// The comment at the start of the file.

@@ -17,7 +17,6 @@ mod files;
 pub mod fuzzing;
 mod index;
 mod journal;
-#[doc(hidden)]
 pub mod key_command;
 mod key_copies;
 mod leaf_files;

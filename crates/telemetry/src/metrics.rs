@@ -373,7 +373,6 @@ impl Metrics {
     }
 
     /// Sets the usage of the remaining kinds.
-    #[doc(hidden)]
     pub fn disk_used_besides_is(&self, DiskUseExtension { workspaces, other }: DiskUseExtension) {
         for (kind, bytes) in [("workspaces", workspaces), ("other", other)] {
             self.disk_used.get_or_create(&KindLabels { kind }).set(bytes);

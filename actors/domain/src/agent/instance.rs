@@ -39,7 +39,6 @@ const DUPLICATE_LIFETIME: Span = Span::minutes(5);
 
 /// One start of an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Instance {
     /// A random number.
     pub id: u64,
@@ -68,7 +67,6 @@ impl Instance {
 
 /// What an instance says about itself in each request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct InstanceReport {
     /// The instance.
     pub instance: Instance,
@@ -101,7 +99,6 @@ impl InstanceReport {
 
 /// Lent occurrences of one task that an instance has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LentStarts {
     /// The task.
     pub task: TaskId,
@@ -115,7 +112,6 @@ pub struct LentStarts {
 
 /// A request about the instances of an agent and their attempts. One that is stale or repeated has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum InstanceRequest {
     /// An instance has sent a request. It has no report if its release is older than format 23.
     Report(AgentId, Option<InstanceReport>),
@@ -133,7 +129,6 @@ pub enum InstanceRequest {
 
 /// What happened to the instances of an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum InstanceFact {
     /// This instance is the current one, or one of an older release is.
     Started(Option<Instance>),
@@ -173,7 +168,6 @@ impl InstanceFact {
 
 /// Two instances that started from the same data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Duplicate {
     /// The description of the one that continues.
     pub current: Arc<str>,
@@ -205,7 +199,6 @@ impl std::fmt::Display for Duplicate {
 
 /// How far an agent has come with an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Acceptance {
     /// It has not started, and will not unless it is accepted.
     Offered,
@@ -222,7 +215,6 @@ pub enum Acceptance {
 
 /// An instance's standing with the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Standing {
     /// The cluster's format has no instances, so attempts start without an acceptance.
     Untracked,

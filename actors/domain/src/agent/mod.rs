@@ -88,7 +88,6 @@ pub struct Agent {
 
 /// An execution that has ended on an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AgentResult {
     /// Its task.
     pub task: TaskId,

@@ -36,7 +36,6 @@ pub type AttemptId = (ExecutionId, u64);
 
 /// A request as it is sent. Without `instance`, its encoding is that of the [`SyncRequest`], which older nodes read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct HostRequest {
     /// The part that every release has.
     pub sync: SyncRequest,
@@ -72,7 +71,6 @@ impl From<SyncRequest> for HostRequest {
 
 /// A response as it is sent. Without `admission`, its encoding is that of the [`SyncResponse`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct HostResponse {
     /// The part that every release has. It is empty for an instance that waits or is refused.
     pub sync: SyncResponse,
@@ -92,7 +90,6 @@ impl From<SyncResponse> for HostResponse {
 
 /// The part of a response that concerns an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Admission {
     /// Its standing.
     pub standing: Standing,

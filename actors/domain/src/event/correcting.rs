@@ -53,7 +53,6 @@ pub enum CorrectionEvent {
 
 /// The result of comparing a cluster that has started with another shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ShardCheck {
     /// The shard has responded.
     Confirmed,
@@ -65,7 +64,6 @@ pub enum ShardCheck {
 
 impl CorrectionEvent {
     /// The time to which a task is rewound by an event at `at`. Its `next` instant may already be due.
-    #[doc(hidden)]
     #[must_use]
     pub fn rewound_to(next: Option<Timestamp>, at: Timestamp) -> Timestamp {
         next.map_or(at, |next| at.min(Timestamp(next.0 - 1)))

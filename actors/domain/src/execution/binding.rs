@@ -64,7 +64,6 @@ pub struct Binding {
 
 /// The step that waits for a called execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Caller {
     /// Its run.
     pub run: ExecutionId,

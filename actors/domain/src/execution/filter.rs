@@ -16,7 +16,6 @@ const TEXT_BYTES_MAX: usize = 1_024;
 
 /// Selects the executions that meet all of its conditions. It selects no steps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ExecutionFilter {
     /// Only those of this task.
     pub task: Option<TaskId>,

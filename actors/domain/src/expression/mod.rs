@@ -42,7 +42,6 @@ const NODE_COST_BYTES: usize = 32;
 /// assert_eq!(expression.explain(&values), r#"parameters.target is "staging""#);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Expression {
     text: String,
     /// Each operator follows its operands.
@@ -165,7 +164,6 @@ impl Expression {
     }
 
     /// Each path whose value must be a boolean: the whole expression, or an operand of `!`, `&&` or `||`.
-    #[doc(hidden)]
     #[must_use]
     pub fn boolean_paths(&self) -> Vec<Vec<String>> {
         let mut paths = Vec::new();

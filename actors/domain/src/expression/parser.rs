@@ -52,7 +52,6 @@ const REMEDIES: [(&[&str], &str); 13] = [
 /// Why a text is not an expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{position}: {detail}")]
-#[non_exhaustive]
 pub struct ExpressionError {
     /// Such as `column 7`, or `line 2, column 7` in a text of several lines.
     pub position: String,

@@ -131,7 +131,6 @@ impl Replica {
     }
 
     /// Whether a start of a task decodes a large definition, or searches its hosts. Only a few of those fit into an entry.
-    #[doc(hidden)]
     #[must_use]
     pub fn meters_starts_of(&self, task: &Task) -> bool {
         task.is_metered()

@@ -22,7 +22,6 @@ pub(super) fn dated_time(occurrence: Occurrence, scheduled_at: Timestamp) -> Tim
 
 impl Replica {
     /// The definition whose trigger gives a task's runs their zone and business days: its own, or that of its first predecessor.
-    #[doc(hidden)]
     #[must_use]
     pub fn dating_definition<'a>(&self, tenant: TenantId, own: &'a Definition) -> Cow<'a, Definition> {
         let mut found = Cow::Borrowed(own);
@@ -35,7 +34,6 @@ impl Replica {
 
     /// The clock of a task's business dates. A join by date has the latest time of its schedules, which lies within its
     /// date only on the clock whose days start last. The tasks after it have the same time.
-    #[doc(hidden)]
     #[must_use]
     pub fn dating_clock(&self, tenant: TenantId, own: &Definition) -> BusinessClock {
         let mut found = Cow::Borrowed(own);
@@ -59,7 +57,6 @@ impl Replica {
     }
 
     /// The clock of a task's other dates and of its deadline. A join by date takes that of its predecessors.
-    #[doc(hidden)]
     #[must_use]
     pub fn clock_of(&self, tenant: TenantId, definition: &Definition) -> LocalClock {
         match definition.joins_by_date() && !definition.has_zone() {
@@ -69,7 +66,6 @@ impl Replica {
     }
 
     /// The calendar whose closed days `previous_business_date` skips.
-    #[doc(hidden)]
     #[must_use]
     pub fn business_calendar(&self, tenant: TenantId, definition: &Definition) -> Option<&Calendar> {
         Some(&self.calendars.get(tenant, definition.business_calendars().next()?)?.calendar)

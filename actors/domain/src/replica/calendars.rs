@@ -86,7 +86,6 @@ impl Calendars {
     }
 
     /// Whether no tenant has a calendar.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()

@@ -83,7 +83,6 @@ impl Replica {
 
     /// The time after which a task that is ahead is due again. That is the time of the correction, so that a
     /// task that is rewound a moment later loses no occurrence.
-    #[doc(hidden)]
     #[must_use]
     pub fn rewind_point(&self, task: &Task, now: Timestamp) -> Timestamp {
         // The wrong clock explains no timestamp after `from`.

@@ -75,7 +75,6 @@ mod owners;
 mod parameters;
 mod pauses;
 pub mod placement;
-#[doc(hidden)]
 pub mod pool_members;
 mod publications;
 pub mod queue_counts;

@@ -24,7 +24,6 @@ pub type Members = BTreeMap<Arc<str>, Arc<str>>;
 
 impl Replica {
     /// The members that an execution works with: its own, and those of its run and of the runs that called it.
-    #[doc(hidden)]
     #[must_use]
     pub fn members_of(&self, open: &Execution) -> Members {
         let run = self.step_of(open).map(|(whole, ..)| whole);
@@ -40,7 +39,6 @@ impl Replica {
     }
 
     /// The members of a pool that are in use, each with its holder.
-    #[doc(hidden)]
     pub fn held_members<'a>(
         &'a self,
         name: &'a str,

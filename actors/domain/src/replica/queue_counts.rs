@@ -20,7 +20,6 @@ const SLICE_MS: i64 = 5_000;
 
 /// The open jobs of a queue. Each has one of the five counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct QueueDepth {
     /// Waiting for a worker or a limit, including those that were handed back.
     pub waiting: usize,
@@ -38,7 +37,6 @@ pub struct QueueDepth {
 
 /// The jobs that entered and left a queue in a period.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Traffic {
     /// Started, or retried manually.
     pub added: usize,
@@ -50,7 +48,6 @@ pub struct Traffic {
 
 /// The metrics of a queue at one time.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct QueueMetrics {
     /// The queue's name.
     pub name: Arc<str>,

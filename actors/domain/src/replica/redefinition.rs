@@ -24,7 +24,6 @@ const JOB_BYTES: usize = 512;
 impl Replica {
     /// Whether an execution waits with an older version of its task, and could get the current one. A workflow that has
     /// decided a step cannot.
-    #[doc(hidden)]
     #[must_use]
     pub fn keeps_older_version(&self, open: &Execution, task: &Task) -> bool {
         (open.tenant, open.task) == (task.tenant, task.id)
@@ -33,7 +32,6 @@ impl Replica {
     }
 
     /// Whether an execution waits for an attempt, and has no steps under way.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_waiting_job(&self, open: &Execution) -> bool {
         open.status() != Status::Running
@@ -43,7 +41,6 @@ impl Replica {
     }
 
     /// What a job counts for in [`REDEFINED_BYTES_MAX`].
-    #[doc(hidden)]
     #[must_use]
     pub fn redefinition_bytes(open: &Execution, task: &Task) -> usize {
         JOB_BYTES + task.definition.size() + open.parameters().map_or(0, str::len)

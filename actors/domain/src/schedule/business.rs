@@ -258,7 +258,6 @@ impl Schedule {
     ///
     /// # Errors
     /// As [`Schedule::compile`].
-    #[doc(hidden)]
     pub fn compile_with_dates(
         trigger: &Trigger,
         dates: &[DateRules],
@@ -314,7 +313,6 @@ impl Schedule {
     }
 
     /// Whether it names times of day, which business days can move.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_local_times(&self) -> bool {
         self.in_utc().is_some()

@@ -217,7 +217,6 @@ impl Calendar {
 
 impl Days {
     /// Whether they are days of every week.
-    #[doc(hidden)]
     #[must_use]
     pub fn are_weekdays(&self) -> bool {
         matches!(self, Self::Yearly { from: (0, _), .. })

@@ -87,7 +87,6 @@ impl Schedule {
     }
 
     /// Whether it recurs, and always leaves more than a week between two days on which it is due.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_rare(&self) -> bool {
         let clock = BusinessClock::new(LocalClock(self.zone()), 0);
@@ -102,7 +101,6 @@ impl Schedule {
     }
 
     /// Whether it is a cron expression with a day, such as the 31st, that one of its months lacks.
-    #[doc(hidden)]
     #[must_use]
     pub fn misses_short_months(&self) -> bool {
         matches!(&self.0, Plan::Cron { cron, .. } if cron.misses_short_months())

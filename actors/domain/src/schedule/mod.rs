@@ -46,15 +46,12 @@ use std::sync::Arc;
 
 use chrono_tz::Tz;
 
-#[doc(hidden)]
 pub use self::business::{BusinessClock, BusinessDays, DateRules, FindCalendar, Roll};
 pub use self::clock::{DisplayedInstant, LocalClock, local_time};
 pub use self::description::describe;
 pub use self::error::{ScheduleError, ScheduleFieldError};
 pub use self::expression::EXPRESSION_BYTES_MAX;
-#[doc(hidden)]
 pub use self::offsets::ZoneOffsets;
-#[doc(hidden)]
 pub use self::open_days::CalendarEdit;
 pub use self::quartz::looks_like_quartz;
 pub use self::rrule::RULE_BYTES_MAX;

@@ -144,7 +144,6 @@ impl<'a> DayIndex<'a> {
 
 impl Calendar {
     /// Whether a schedule can take its business days from it. The reason why not completes a sentence about the calendar.
-    #[doc(hidden)]
     #[must_use]
     pub fn business_obstacle(&self) -> Option<&'static str> {
         match self.window_zones().next() {
@@ -163,7 +162,6 @@ impl Calendar {
     }
 
     /// The calendar as a client wrote it.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_edits(&self) -> Self {
         let mut written = self.clone();
@@ -172,7 +170,6 @@ impl Calendar {
     }
 
     /// This calendar in place of an earlier version, with the edits that lead to it.
-    #[doc(hidden)]
     #[must_use]
     pub fn replacing(mut self, earlier: &Self, at: Timestamp) -> Self {
         let [before, after] = [earlier, &self].map(OpenDays::of);

@@ -19,7 +19,6 @@ use crate::timestamp::{Span, Timestamp};
 
 /// One execution of a manual or bulk start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct NewJob {
     /// The given values of its parameters as a JSON object.
     pub parameters: Option<Sealed>,
@@ -34,7 +33,6 @@ pub struct NewJob {
     /// Its headers as a JSON object.
     pub headers: Option<Sealed>,
     /// The past time for which it works, as an instant of a backfill does.
-    #[doc(hidden)]
     #[serde(with = "Since::<25>")]
     pub scheduled_at: Option<Timestamp>,
     /// Its role, as far as the proposer knows it. The state judges the values of a job without `scheduled_at`.
@@ -58,7 +56,6 @@ impl NewJob {
 
 /// The execution that a [`NewJob`] became.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StartedJob {
     /// The execution.
     pub execution: ExecutionId,
@@ -68,7 +65,6 @@ pub struct StartedJob {
 
 /// Whether an enforced calendar allows work. The leader computes it, because replicas may have different time zone data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CalendarState {
     /// Whether it allows work.
     pub is_open: bool,
@@ -86,7 +82,6 @@ impl CalendarState {
 
 /// Why work that has not begun does not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Hold {
     /// Its task is paused with a hold.
     Paused,
@@ -96,7 +91,6 @@ pub enum Hold {
 
 /// What the items of a [`StartRequest::Fire`] are. For a moved occurrence, `due` is the original instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum FireKind {
     /// As in [`Request::Fire`].
     Due,
@@ -108,7 +102,6 @@ pub enum FireKind {
 
 /// A request about starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum StartRequest {
     /// Starts all jobs or none. More than one are a bulk start.
     Run {
@@ -208,7 +201,6 @@ impl Request {
 
 /// An event about starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum StartEvent {
     /// The pause of a task also holds its executions.
     Held(TaskId),
@@ -282,7 +274,6 @@ impl Event {
 
 /// Why a start was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
 pub enum StartRejection {
     /// This enforced calendar forbids it, at least until this time.
     #[error(

@@ -5,7 +5,6 @@ macro_rules! listed {
     ($(#[$description:meta])* $name:ident { $($(#[$variant_description:meta])* $variant:ident = $text:literal,)* }) => {
         $(#[$description])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum $name {
             $($(#[$variant_description])* $variant,)*
         }

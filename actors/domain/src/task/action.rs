@@ -247,7 +247,6 @@ impl ProcessAction {
 
     /// The program that its host starts, and must allow. The interpreter of a script with a `path` may be any file that
     /// the task has put there, so a shell looks it up.
-    #[doc(hidden)]
     #[must_use]
     pub fn started_program(&self) -> &str {
         let is_looked_up = !self.extension.path.is_empty() && !self.program.starts_with('/');
@@ -334,7 +333,6 @@ impl ContainerAction {
 
 /// The settings of a container that runs as a Kubernetes Job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct KubernetesJob {
     /// Its namespace; the agent's first if `None`.
     pub namespace: Option<String>,

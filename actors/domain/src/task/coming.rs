@@ -47,7 +47,6 @@ impl Fires {
     }
 
     /// Adds a note to each instant that business days have moved.
-    #[doc(hidden)]
     pub fn note_moves(&self, instants: &mut [DisplayedInstant]) {
         self.timetable.iter().for_each(|timetable| timetable.note_moves(instants));
     }

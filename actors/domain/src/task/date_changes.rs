@@ -98,7 +98,6 @@ impl Timetable {
     }
 
     /// The time to which `new` moves an occurrence, unless the task is due then anyway.
-    #[doc(hidden)]
     #[must_use]
     pub fn new_time_of(&self, new: &Self, clock: BusinessClock, at: Timestamp) -> Option<Timestamp> {
         let source = |timetable: &Self, at: Timestamp| {
@@ -114,7 +113,6 @@ impl Timetable {
     }
 
     /// The occurrences that run twice or never if `new` replaces it now. The task has existed since `created_at`.
-    #[doc(hidden)]
     #[must_use]
     pub fn crossings(
         &self,

@@ -15,27 +15,23 @@ impl Definition {
     }
 
     /// The rules of each part of its trigger. Empty if no part has later fields.
-    #[doc(hidden)]
     #[must_use]
     pub fn date_rules(&self) -> Vec<DateRules> {
         self.each_date_rules().cloned().collect()
     }
 
     /// The calendars from which its schedules take their business days.
-    #[doc(hidden)]
     pub fn business_calendars(&self) -> impl Iterator<Item = &str> {
         self.each_date_rules().filter_map(|rules| Some(rules.business_days.as_ref()?.calendar.as_str()))
     }
 
     /// Whether one of its schedules follows business days.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_business_days(&self) -> bool {
         self.business_calendars().next().is_some()
     }
 
     /// Its `calendars`, and then the others that it needs.
-    #[doc(hidden)]
     #[must_use]
     pub fn calendar_names(&self) -> Vec<&str> {
         let mut names = Vec::from_iter(self.calendars.iter().map(String::as_str));
@@ -48,21 +44,18 @@ impl Definition {
     }
 
     /// The second of the local day at which its business dates begin. Its schedules agree on it.
-    #[doc(hidden)]
     #[must_use]
     pub fn day_starts_at(&self) -> u32 {
         self.each_date_rules().map(|rules| rules.day_starts_at).max().unwrap_or(0)
     }
 
     /// Whether its trigger is `after` with `by: date`.
-    #[doc(hidden)]
     #[must_use]
     pub fn joins_by_date(&self) -> bool {
         self.each_date_rules().any(|rules| rules.is_by_date)
     }
 
     /// The tasks that it joins by date or waits for.
-    #[doc(hidden)]
     pub fn tasks_by_date(&self) -> impl Iterator<Item = TaskId> {
         let joined = match &self.trigger {
             Trigger::After { tasks, .. } if self.joins_by_date() => &tasks[..],
@@ -76,14 +69,12 @@ impl Definition {
     }
 
     /// Whether its trigger has a time zone.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_zone(&self) -> bool {
         self.trigger.zoned().is_some() || self.zone_of_successor().is_some()
     }
 
     /// Whether it names no zone but UTC. This reads no time zone data.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_in_utc(&self) -> bool {
         match self.trigger.zoned() {
@@ -98,14 +89,12 @@ impl Definition {
     }
 
     /// The clock of its dates and its deadline.
-    #[doc(hidden)]
     #[must_use]
     pub fn clock(&self) -> LocalClock {
         self.zone_of_successor().map_or_else(|| LocalClock::of(&self.trigger), LocalClock::named)
     }
 
     /// The clock of its business dates.
-    #[doc(hidden)]
     #[must_use]
     pub fn business_clock(&self) -> BusinessClock {
         BusinessClock::new(self.clock(), self.day_starts_at())
@@ -114,7 +103,6 @@ impl Definition {
 
 impl Rules {
     /// Rules out most definitions without decoding them.
-    #[doc(hidden)]
     #[must_use]
     pub fn may_have_business_days(&self, definition: &Sealed) -> bool {
         !self.calendars.is_empty() && definition.may_use(Capability::BusinessDays)
@@ -136,7 +124,6 @@ impl Task {
     }
 
     /// As [`Rules::may_have_business_days`].
-    #[doc(hidden)]
     #[must_use]
     pub fn may_have_business_days(&self) -> bool {
         self.rules.may_have_business_days(&self.definition)

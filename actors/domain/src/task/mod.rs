@@ -11,7 +11,6 @@ pub mod body_format;
 pub mod claims;
 pub mod clock_skew;
 pub mod coming;
-#[doc(hidden)]
 pub mod date_changes;
 mod dates;
 pub mod decide;
@@ -21,7 +20,6 @@ pub mod inputs;
 pub mod listening;
 mod misfire;
 pub mod name;
-#[doc(hidden)]
 pub mod parameter_kinds;
 pub mod parameters;
 pub mod plan;
@@ -30,7 +28,6 @@ pub mod rules;
 pub mod script;
 pub mod sealed;
 pub mod state;
-#[doc(hidden)]
 pub mod texts;
 pub mod trigger;
 pub mod trigger_values;

@@ -67,7 +67,6 @@ impl Timetable {
     ///
     /// # Errors
     /// [`ScheduleError`], as [`Schedule::compile`].
-    #[doc(hidden)]
     pub fn with_calendars(
         definition: &Definition,
         task: TaskId,
@@ -240,7 +239,6 @@ impl Timetable {
     }
 
     /// Adds a note to each instant that business days have moved.
-    #[doc(hidden)]
     pub fn note_moves(&self, instants: &mut [DisplayedInstant]) {
         for instant in instants {
             if let Some(source) = self.moved_from(instant.at) {
@@ -252,7 +250,6 @@ impl Timetable {
     }
 
     /// The correction of a task's next instant, if its business days have changed since that was planned.
-    #[doc(hidden)]
     #[must_use]
     pub fn correction(&self, task: &Task, revision: u64) -> Option<Replanned> {
         let edited_at = self.schedule.edited_at()?;

@@ -9,7 +9,6 @@ use crate::codec::Since;
 
 /// A script. It is never a template: values reach it as variables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Script {
     /// Its text, or the name of a built-in step.
     pub text: String,
@@ -19,7 +18,6 @@ pub struct Script {
 
 /// What has chosen the interpreter of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum InterpreterSource {
     /// Nothing, or `interpreter: bash`: it runs under bash, and stops at its first failure.
     Default,

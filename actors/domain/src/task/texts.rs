@@ -189,7 +189,6 @@ impl Fields<'_> {
 
 impl Definition {
     /// Visits its texts, with pointers as responses have them.
-    #[doc(hidden)]
     pub fn visit_texts(&mut self, visitor: Visitor<'_>) {
         let Self {
             name: _,
@@ -280,7 +279,6 @@ fn public_hosts(hosts: Option<&Hosts>) {
 
 impl Step {
     /// Visits its texts and those of its action. `owner` is its pointer.
-    #[doc(hidden)]
     pub fn visit_texts(&mut self, owner: &str, visitor: Visitor<'_>) {
         let Self {
             name: _,
@@ -347,7 +345,6 @@ impl Step {
 
 impl Action {
     /// Visits its texts, those of its steps, and those of their workspace. `owner` is its pointer.
-    #[doc(hidden)]
     pub fn visit_texts(&mut self, owner: &str, visitor: Visitor<'_>) {
         let mut fields = Fields { owner, visitor };
         match self {
@@ -501,7 +498,6 @@ fn visit_extension(extension: &mut ActionExtension, fields: &mut Fields<'_>) {
 
 impl Workspace {
     /// Visits its texts.
-    #[doc(hidden)]
     pub fn visit_texts(&mut self, visitor: Visitor<'_>) {
         let Self {
             git,

@@ -134,7 +134,6 @@ pub enum StepWork {
 
 /// The task that a step starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Call {
     /// The task.
     pub task: TaskId,
@@ -147,7 +146,6 @@ pub struct Call {
 
 /// Who wrote a call, with what only their token says about them. Grants and API keys are looked up when it runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CallAuthor {
     /// A user's `sub`, or `key:NAME`.
     pub subject: String,

@@ -131,7 +131,6 @@ pub struct KeptStep {
 
 impl KeptStep {
     /// Makes a retry ask for this approval again, and keep the steps after it that have succeeded.
-    #[doc(hidden)]
     pub fn ask_again(&mut self) {
         self.status = Some(Status::Queued);
         self.skip_cause = None;

@@ -27,9 +27,7 @@ pub use plan::{Plan, PlannedStep};
 pub use results::result_of_steps;
 pub use rollout::{HostOrder, KeptRollout};
 pub use skips::{SkipCause, SkipRefusal, StepEnd, StepSkip};
-#[doc(hidden)]
 pub use waiting::{AwaitedEvent, Poll, Wait};
-#[doc(hidden)]
 pub use workspace::CheckoutOptions;
 pub(crate) use workspace::add_set_up;
 pub use workspace::{Workspace, WorkspaceRun, WorkspaceUse};

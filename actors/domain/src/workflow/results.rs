@@ -7,7 +7,6 @@ use crate::task::sealed::Sealed;
 /// An object with the results of these named steps, within [`RESULT_BYTES_MAX`]. `result` returns the JSON text of a step's
 /// result, if that has at most the given number of bytes. One that does not fit is marked as cut, so that its readers fail
 /// and do not take a default.
-#[doc(hidden)]
 pub fn result_of_steps<T>(
     steps: &[(&str, T)],
     result: impl Fn(&T, usize) -> Option<String>,

@@ -13,7 +13,6 @@ use crate::words::words;
 
 /// The order in which the hosts of a workflow go through its steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum HostOrder {
     /// All hosts finish a step before the next step begins.
     ByStep,
@@ -36,7 +35,6 @@ impl Step {
 /// It is stored as [`KeptStep`]s. Each step has the usual one without a status, and one for every other status that hosts keep,
 /// with those hosts in `succeeded`. One more has the status [`Status::Retrying`], with the interrupted hosts and all names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KeptRollout {
     /// The names of the hosts, by item.
     pub hosts: Vec<Arc<str>>,

@@ -13,7 +13,6 @@ use crate::planted::Defect;
 
 /// Why a step was skipped, unless its own `if` or `if_offline` did that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SkipCause {
     /// The outcomes of earlier steps did not meet its `when`.
     Outcome,
@@ -59,7 +58,6 @@ pub struct StepSkip {
 
 /// Why an operator cannot skip a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
 pub enum SkipRefusal {
     /// It is an approval.
     #[error("it is an approval, which only an approver can pass")]

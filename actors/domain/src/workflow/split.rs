@@ -26,7 +26,6 @@ pub const COUNT_VARIABLE: &str = "ESCAPEMENT_SHARD_COUNT";
 
 /// The place of an execution among the shards of its combination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TestShard {
     /// Its number, from 1.
     pub index: u32,
@@ -40,7 +39,6 @@ pub struct TestShard {
 
 /// What the shards of a step must agree on. A retry of the run that keeps a shard keeps this too.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SplitState {
     /// The [end of the task's test history](crate::test_history::TestHistoryHead::last) when the step began.
     pub history: u64,

@@ -15,7 +15,6 @@ use crate::timestamp::Span;
 
 /// What a `wait` step waits for. A wait for an event or a task fails after its duration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum Wait {
     /// A duration from the start of the step.
     Duration(Span),
@@ -31,7 +30,6 @@ pub enum Wait {
 
 /// The events that end a wait.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct AwaitedEvent {
     /// Their name.
     pub name: String,
@@ -43,7 +41,6 @@ pub struct AwaitedEvent {
 
 /// Repeats a step's action until it succeeds and a condition holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Poll {
     /// The time between the end of a try and the next one.
     pub every: Span,
@@ -134,14 +131,12 @@ impl Poll {
 
 impl Step {
     /// What it waits for, if it is a `wait`.
-    #[doc(hidden)]
     #[must_use]
     pub fn wait(&self) -> Option<&Wait> {
         self.extension.wait.as_deref()
     }
 
     /// Its `poll`.
-    #[doc(hidden)]
     #[must_use]
     pub fn poll(&self) -> Option<&Poll> {
         self.extension.poll.as_deref()
@@ -150,7 +145,6 @@ impl Step {
 
 impl Definition {
     /// The tasks that its `wait` steps name.
-    #[doc(hidden)]
     pub fn awaited_tasks(&self) -> impl Iterator<Item = TaskId> {
         self.action.steps().iter().filter_map(|step| step.wait()?.task())
     }

@@ -15,7 +15,6 @@ use crate::words::words;
 
 /// The workspace of a program or container. Each has a copy of its task's, so that the checks of secrets apply to the token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Workspace {
     /// The repository to check out.
     pub git: Option<String>,
@@ -39,7 +38,6 @@ pub struct Workspace {
 
 /// What a checkout includes, and how it signs in with SSH.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct CheckoutOptions {
     /// Whether it fetches the files of Git LFS. If that is left open, it does if there are any.
     pub lfs: Option<bool>,
@@ -53,7 +51,6 @@ pub struct CheckoutOptions {
 
 /// What an attempt must know about its run's workspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct WorkspaceRun {
     /// The run and its tenant.
     pub id: (TenantId, ExecutionId),
@@ -73,7 +70,6 @@ pub struct WorkspaceRun {
 
 /// The directory in which a step of a task with a workspace runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum WorkspaceUse {
     /// That of the run.
     #[default]

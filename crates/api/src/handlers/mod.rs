@@ -9,7 +9,6 @@ pub(crate) mod changes;
 pub(crate) mod cluster;
 pub mod executions;
 pub(crate) mod hooks;
-#[doc(hidden)]
 pub mod ledger;
 pub(crate) mod limits;
 pub(crate) mod monitors;

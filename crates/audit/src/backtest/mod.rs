@@ -35,7 +35,6 @@ pub const TOLERANCE: Span = Span::seconds(2);
 
 /// What a task or setting is to become.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Proposed {
     /// A definition, and whether the task is paused if the proposal says so.
     Task(Box<Definition>, Option<bool>),

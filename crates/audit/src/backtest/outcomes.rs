@@ -45,7 +45,6 @@ pub(super) struct Outcomes {
 
 /// The totals of one task in one replay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Totals {
     /// The runs that were not skipped.
     pub runs: u64,

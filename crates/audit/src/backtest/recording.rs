@@ -85,7 +85,6 @@ struct OpenWork {
 
 /// A tenant's history, as far as it bears on scheduling.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Recording {
     pub(super) state: SchedulingState,
     pub(super) from: Timestamp,

@@ -14,7 +14,6 @@ use super::{Recording, TOLERANCE};
 
 /// The result of a backtest.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Backtest {
     /// The start of the replayed time.
     pub from: String,
@@ -40,7 +39,6 @@ pub struct Backtest {
 
 /// One task without and with the change.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct TaskDifference {
     /// Its name.
     pub task: String,
@@ -58,7 +56,6 @@ pub struct TaskDifference {
 
 /// The share of a pool's capacity that is in use, in thousandths, without and with the change.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct PoolUse {
     /// Its name.
     pub pool: String,
@@ -70,7 +67,6 @@ pub struct PoolUse {
 
 /// How much of the history a replay without a change reproduces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Fidelity {
     /// The recorded runs and skips.
     pub recorded: u64,

@@ -18,7 +18,6 @@ const BYTES_MAX: usize = 1 << 30;
 
 /// A tenant's tasks, calendars, limits and workers at one event. It is not stored, so its form may change with a release.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SchedulingState {
     /// The tenant's number.
     pub tenant: TenantId,

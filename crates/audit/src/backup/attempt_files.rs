@@ -16,7 +16,6 @@ const OUTPUT_BATCH_BYTES: usize = 4 * 1024 * 1024;
 
 /// A file of an attempt, or a part of one.
 #[derive(Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum AttemptFile {
     /// All its output.
     Output {

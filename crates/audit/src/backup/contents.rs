@@ -101,7 +101,6 @@ impl Contents {
     }
 
     /// Includes the files of parameters.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_uploads(self, uploads: FileSource) -> Self {
         Self { uploads: Some(uploads), ..self }

@@ -267,7 +267,6 @@ impl Backup {
     }
 
     /// Whether a restore needs a store of artifacts, if only for the files of parameters.
-    #[doc(hidden)]
     #[must_use]
     pub fn needs_artifact_store(&self) -> bool {
         self.has_files || !self.files.is_empty()

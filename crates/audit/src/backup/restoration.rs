@@ -112,7 +112,6 @@ pub struct RestoreTarget<'a> {
 
 /// What a node's configuration adds to a restore.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct RestoreExtras {
     /// The newest format that may be adopted; any if absent.
     pub format: Option<u8>,

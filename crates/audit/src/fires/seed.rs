@@ -73,7 +73,6 @@ impl Seed {
     }
 
     /// As [`Seed::find`], for a tenant in an archive.
-    #[doc(hidden)]
     pub fn in_archive(
         archive: &Archive,
         base: Option<&Arc<Replica>>,

@@ -34,7 +34,6 @@ pub struct RunRequest {
 
 /// The fields that [`RunRequest`] has gained since release 0.3.0.
 #[derive(Debug, ToSchema)]
-#[non_exhaustive]
 pub struct RunRequestExtension {
     /// Up to 256 bytes. While a job of the task waits with this key, a start with the same values returns that job. While
     /// one runs, the next waits for it.
@@ -53,7 +52,6 @@ pub struct RunRequestExtension {
     /// Why the job runs despite enforced calendars. Only for administrators. A bulk start has it beside `runs` instead.
     pub override_calendar: Option<String>,
     /// The business date for which it works: today's or an earlier one. Not with `key`, and not in a bulk start.
-    #[doc(hidden)]
     #[schema(example = "2027-01-29")]
     pub date: Option<String>,
     /// With `date`: whether it runs although the date's occurrence is done, resolved or under way. Default: false.
@@ -67,7 +65,6 @@ pub struct RunRequestExtension {
 
 /// The body of a bulk start.
 #[derive(Debug, ToSchema)]
-#[non_exhaustive]
 pub struct BulkRunRequest {
     /// 1 to 1,000 starts.
     pub runs: Vec<RunRequest>,
@@ -77,7 +74,6 @@ pub struct BulkRunRequest {
 
 /// A validated manual or bulk start.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ManualStart {
     /// At least one job.
     pub jobs: Vec<NewJob>,
@@ -86,7 +82,6 @@ pub struct ManualStart {
     /// The `on` of each job, which the service resolves to its `hosts`.
     pub selectors: Vec<Option<HostSelector>>,
     /// The business date of a single job, which the service resolves to its scheduled time.
-    #[doc(hidden)]
     pub date: Option<Day>,
     /// Whether a start with `date` takes the place of a coming occurrence, if its request says.
     pub replaces: Option<bool>,

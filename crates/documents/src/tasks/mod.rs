@@ -72,7 +72,6 @@ mod warnings;
 mod watermarks;
 mod without_cluster;
 mod workspace;
-#[doc(hidden)]
 pub mod written;
 
 use escapement_domain::identifier::TaskId;
@@ -122,7 +121,6 @@ pub use self::steps::{step_pointer, steps_pointer};
 pub use self::trigger::relative_time_error;
 pub use self::warnings::warnings;
 pub use self::without_cluster::{validate_without_cluster, warnings_without_cluster};
-#[doc(hidden)]
 pub use self::{
     compiler::Compiled,
     dates::{business_calendar_pointer, unfit_calendars},

@@ -41,7 +41,6 @@ pub fn change_steps(task: &mut Value, change: &dyn Fn(&mut Value)) {
 }
 
 /// Takes some pools out of a task and its steps. A reference to a member of one becomes the pool's name.
-#[doc(hidden)]
 pub fn remove_pools(task: &mut Value, is_removed: &dyn Fn(&str) -> bool) {
     let mut removed = Vec::new();
     for owner in steps_of(task).map(|(_, step)| step).chain([&*task]) {

@@ -136,7 +136,6 @@ pub fn projects_of(stored: &[u8]) -> Vec<String> {
 }
 
 /// The names of a shard's list in its stored results, each with the milliseconds that its cases do not show.
-#[doc(hidden)]
 #[must_use]
 pub fn hidden_times_of(stored: &[u8]) -> Vec<(String, u64)> {
     let mut fields = stored.windows(HIDDEN_TIMES_FIELD.len());

@@ -25,7 +25,6 @@ const QUARANTINE_REMEDY: &str =
 /// What the cluster knows about an attempt's cases before it runs. All names are full names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Expectations {
     /// The cases that are quarantined.
     pub quarantined: Vec<String>,

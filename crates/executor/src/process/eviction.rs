@@ -33,7 +33,6 @@ pub(super) const EVICTED: &str = "it was removed for lack of disk space on its n
 const KILLED: &str = "killed: its files were removed for lack of disk space on its node";
 
 /// Kills the attempts that use these workspaces or working directories, and then empties them. It blocks, and returns the result for each.
-#[doc(hidden)]
 #[must_use]
 pub fn evict(directories: &[&Path]) -> Vec<io::Result<()>> {
     let marked = Vec::from_iter(directories.iter().map(|path| mark(path)));
@@ -58,7 +57,6 @@ pub fn evict(directories: &[&Path]) -> Vec<io::Result<()>> {
 }
 
 /// Whether [`evict`] has marked a directory.
-#[doc(hidden)]
 #[must_use]
 pub fn is_evicted(directory: &Path) -> bool {
     has_mark(directory.symlink_metadata())

@@ -19,7 +19,6 @@ use super::eviction::{EVICTED, has_mark};
 use crate::user::RunAs;
 
 /// The fact with which a host reports the size of its workspaces, such as `280 MiB`.
-#[doc(hidden)]
 pub const WORKSPACES_FACT: &str = "workspaces";
 /// The directory in which programs work.
 const FILES: &str = "files";
@@ -40,7 +39,6 @@ pub fn run_of_workspace(name: &str) -> Option<(TenantId, ExecutionId)> {
 }
 
 /// The execution of a working directory, or of an attempt's own workspace. Its name continues with the attempt and the token.
-#[doc(hidden)]
 #[must_use]
 pub fn execution_of_directory(name: &str) -> Option<ExecutionId> {
     name.rsplitn(3, '-').last()?.parse().ok()

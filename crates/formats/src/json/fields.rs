@@ -71,7 +71,6 @@ impl ValidationErrors {
     }
 
     /// Those that will be reported.
-    #[doc(hidden)]
     #[must_use]
     pub fn reported(&self) -> &[ValidationError] {
         &self.reported
@@ -374,7 +373,6 @@ impl<'a> Fields<'a> {
     }
 
     /// Whether a field that is not null remains to be taken.
-    #[doc(hidden)]
     #[must_use]
     pub fn has(&self, name: &str) -> bool {
         self.entries.get(name).is_some_and(|node| node.shape() != Shape::Null)

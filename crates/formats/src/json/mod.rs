@@ -188,7 +188,6 @@ impl<'a> Node<'a> {
     }
 
     /// Whether a key with one of these texts may occur at any depth, perhaps written with escapes. That is cheaper than parsing.
-    #[doc(hidden)]
     #[must_use]
     pub fn may_have_key(self, keys: &[&str]) -> bool {
         let text = self.text();

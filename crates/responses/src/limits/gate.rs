@@ -40,7 +40,6 @@ pub struct Pool {
 
 /// Later fields of a [`Pool`] and of its definition. A client reads both from the same JSON object.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-#[doc(hidden)]
 pub struct PoolExtension {
     /// Names, of which each holder gets one for itself. A request without them keeps them, and `[]` removes them. With
     /// them, `capacity` defaults to their number, and cannot exceed it.
@@ -53,7 +52,6 @@ pub struct PoolExtension {
 
 /// A pool with all of its fields.
 #[derive(Debug, Serialize)]
-#[doc(hidden)]
 pub struct ExtendedPool {
     #[serde(flatten)]
     pool: Pool,

@@ -9,7 +9,6 @@ use utoipa::ToSchema;
 
 /// The memory that tenants hold in the replicated state, and its limits.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct MemoryStatus {
     /// Whether new work is refused at a limit. Otherwise the cluster only warns.
     pub enforced: bool,
@@ -33,7 +32,6 @@ pub struct MemoryStatus {
 
 /// The memory that one tenant holds.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct MemoryAccount {
     /// The tenant.
     pub tenant: String,

@@ -10,7 +10,6 @@ use super::gate::Queue;
 
 /// Later fields of a [`Queue`].
 #[derive(Debug, Serialize, ToSchema)]
-#[non_exhaustive]
 pub struct QueueExtension {
     /// The waiting executions that pools, limits, rates, breakers and a pause would let start now.
     pub ready: usize,
@@ -36,7 +35,6 @@ pub struct QueueExtension {
 
 /// The executions that entered and left a queue in one minute.
 #[derive(Debug, Serialize, ToSchema)]
-#[non_exhaustive]
 pub struct QueueTraffic {
     /// The start of the minute.
     pub since: String,
@@ -50,7 +48,6 @@ pub struct QueueTraffic {
 
 /// A worker of a queue.
 #[derive(Debug, Serialize, ToSchema)]
-#[non_exhaustive]
 pub struct QueueWorker {
     /// Its self-chosen name.
     pub id: String,
@@ -60,7 +57,6 @@ pub struct QueueWorker {
 
 /// A queue with all of its fields.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct ExtendedQueue {
     /// Those of release 0.3.0.
     #[serde(flatten)]

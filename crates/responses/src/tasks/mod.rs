@@ -3,6 +3,5 @@
 pub mod apply;
 pub mod bulk;
 pub mod task;
-#[doc(hidden)]
 pub mod uploaded_file;
 pub mod version;

@@ -8,7 +8,6 @@ use utoipa::ToSchema;
 
 /// One version of a task's definition.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct TaskVersion {
     /// The version, starting at 1.
     pub version: u32,
@@ -45,7 +44,6 @@ impl TaskVersion {
 
 /// The version to return to.
 #[derive(Debug, Serialize, ToSchema)]
-#[non_exhaustive]
 pub struct Rollback {
     /// An earlier version of the task.
     #[schema(minimum = 1)]

@@ -41,7 +41,6 @@ pub struct Run {
 
 /// The fields that a [`Run`] has gained since release 0.3.0. A client reads both from the same JSON object.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct RunExtension {
     /// For an unsuccessful run: a `finally` step that has run, and may have removed what a retry needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,18 +56,15 @@ pub struct RunExtension {
     #[schema(inline)]
     pub host_grid: Vec<HostGridRow>,
     /// For a run that is unsuccessful or being retried: a later run whose work a retry may undo.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub later_run_id: Option<String>,
     /// With `later_run_id`: a sentence that names that run, and the step that it has passed.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub later_run: Option<String>,
 }
 
 /// The hosts of a run that have the same status in every step.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct HostGridRow {
     /// Their names.
     pub hosts: Vec<String>,
@@ -117,7 +113,6 @@ impl RunExtension {
 
 /// A run with all of its fields.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct ExtendedRun {
     /// Those of release 0.3.0.
     #[serde(flatten)]

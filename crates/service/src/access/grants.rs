@@ -30,7 +30,6 @@ const READ_ONLY: [&str; 3] = ["name", "updated_at", "updated_by"];
 request_body! {
     /// A role on the tasks that have certain labels.
     #[derive(Debug, ToSchema)]
-    #[non_exhaustive]
     pub struct WantedGrant("a grant") ignoring READ_ONLY {
         /// A user's `sub`, `key:NAME` for an API key, or `group:NAME` for a group of the identity provider.
         #[schema(max_length = 256, example = "ada")]

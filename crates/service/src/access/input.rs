@@ -120,7 +120,6 @@ request_body! {
 
 request_body! {
     /// The new owner of a task.
-    #[doc(hidden)]
     #[derive(Debug, ToSchema)]
     pub struct WantedOwner("an owner") {
         /// The caller's own `sub`, or `key:NAME` for an API key.
@@ -262,7 +261,6 @@ pub fn user_to_disable(node: Node<'_>) -> Result<UserToDisable, Vec<ValidationEr
 ///
 /// # Errors
 /// The validation errors.
-#[doc(hidden)]
 pub fn wanted_owner(node: Node<'_>) -> Result<String, Vec<ValidationError>> {
     read::document(node, WantedOwner::read).map(|body| body.owner)
 }

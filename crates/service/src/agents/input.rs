@@ -58,7 +58,6 @@ request_body! {
 request_body! {
     /// The end and the reason of a drain. They replace those of an earlier one.
     #[derive(Debug, ToSchema)]
-    #[non_exhaustive]
     pub struct WantedDrain("a drain", now: Timestamp) {
         /// When the agent is undrained automatically. If omitted, it stays drained until it is undrained.
         until: Option<Timestamp> as Option<String> =

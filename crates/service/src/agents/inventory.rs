@@ -50,7 +50,6 @@ pub struct AgentAttemptView {
 
 /// A problem of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AgentProblem {
     /// `blocked`, `unresponsive` or `duplicated`.
     pub kind: &'static str,

@@ -45,7 +45,6 @@ impl<'a> AgentService<'a> {
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] if it is too large.
-    #[doc(hidden)]
     pub fn record_sample(self, host: AgentId, sample: HostSample) -> Result<Duration, ServiceError> {
         let mut texts = sample.addresses.iter().chain(sample.programs.iter().map(|it| &it.execution));
         if sample.programs.len() > PROGRAMS_MAX
@@ -63,7 +62,6 @@ impl<'a> AgentService<'a> {
     }
 
     /// The recent samples of a tenant's hosts, by name. The caller may read its agents.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn samples(self, caller: &Caller) -> BTreeMap<Arc<str>, HostSample> {
         let tenant = self.tenant_number(caller.tenant()).unwrap_or(TenantId::CLUSTER);
@@ -75,7 +73,6 @@ impl<'a> AgentService<'a> {
     }
 
     /// What the program of a running execution uses. The caller has read the row.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn usage_now(self, row: &ExecutionRow) -> Option<ProgramSample> {
         let host = match &row.attempts.last().filter(|it| it.outcome.is_none())?.worker {

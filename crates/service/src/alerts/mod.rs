@@ -25,7 +25,6 @@ mod thresholds;
 mod usage_trend;
 
 pub use disk_forecast::DISK_SAMPLE_INTERVAL;
-#[doc(hidden)]
 pub use host_rule::{HostMetric, HostRule};
 pub use result_history::{ResultPoint, ResultSeries};
 pub use result_rule::ResultRule;

@@ -33,7 +33,6 @@ pub(super) type SamplesByItem = BTreeMap<Option<Arc<str>>, Vec<Sample>>;
 
 /// The latest values of a watched number.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ResultSeries {
     /// Names the number.
     pub subject: String,
@@ -47,7 +46,6 @@ pub struct ResultSeries {
 
 /// One value of a [`ResultSeries`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ResultPoint {
     /// The execution that returned it.
     pub execution: ExecutionId,

@@ -36,7 +36,6 @@ const ITEM_CHARACTERS_MAX: usize = 200;
 /// A rule on a number in the results of successful executions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "figure", rename = "Result")]
-#[non_exhaustive]
 pub struct ResultRule {
     /// A JSON Pointer to the number.
     pub pointer: String,
@@ -55,11 +54,9 @@ pub struct ResultRule {
     /// The tasks that must return the number.
     pub tasks: TaskScope,
     /// A trend that will cross a limit within this time violates the rule too.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub within: Option<Span>,
     /// Whether the number is the duration of a run, in seconds.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_duration: bool,
 }
@@ -127,7 +124,6 @@ impl ResultRule {
     }
 
     /// Whether it is on runs that are unusually short, which is the rule on durations without a trend.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_on_short_runs(&self) -> bool {
         self.is_duration && self.within.is_none()
@@ -139,7 +135,6 @@ impl ResultRule {
     }
 
     /// The limit of a rule on durations.
-    #[doc(hidden)]
     #[must_use]
     pub fn longest(&self) -> Option<Span> {
         self.limits()[1].filter(|_| self.is_duration).map(span_of)

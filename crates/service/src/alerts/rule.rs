@@ -116,14 +116,12 @@ impl AlertRule {
 
 /// A rule of any kind. [`AlertRule`] and [`AlertMetric`] are released, and cannot gain the fields of later kinds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum AnyAlertRule {
     /// A rule on a metric.
     Metric(AlertRule),
     /// A rule on a number in the results of tasks.
     Result(ResultRule),
     /// A rule on hosts.
-    #[doc(hidden)]
     Host(HostRule),
 }
 
@@ -165,7 +163,6 @@ impl AnyAlertRule {
     }
 
     /// Its `limit`, as the API has it.
-    #[doc(hidden)]
     #[must_use]
     pub fn limit(&self) -> Option<Value> {
         match self {

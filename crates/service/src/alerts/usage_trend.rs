@@ -26,7 +26,6 @@ impl<'a> AlertService<'a> {
     ///
     /// # Errors
     /// [`ServiceError`].
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn usage_series(self, runs: &[Arc<ExecutionRow>]) -> Result<Vec<ResultSeries>, ServiceError> {
         let mut measured = Vec::new();

@@ -31,7 +31,6 @@ const PAGE_EVENTS: u64 = 128;
 
 /// One change.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Change {
     /// The sequence of its first event.
     pub id: u64,
@@ -47,7 +46,6 @@ pub struct Change {
 
 /// What a change did to one task or setting.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ChangePart {
     /// The task or setting.
     pub subject: Subject,
@@ -65,7 +63,6 @@ pub struct ChangePart {
 
 /// A page of changes, newest first.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ChangePage {
     /// The changes.
     pub items: Vec<Change>,

@@ -37,7 +37,6 @@ const PARALLEL_RUN_MAX: Span = Span::hours(31 * 24);
 
 /// The suppressed occurrences of one task.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SuppressedOccurrences {
     /// The task.
     pub task: TaskId,

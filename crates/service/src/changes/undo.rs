@@ -27,7 +27,6 @@ use crate::read_models::ExecutionQuery;
 
 /// How a change is undone.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct UndoOptions {
     /// Changes nothing.
     pub is_dry: bool,
@@ -41,7 +40,6 @@ pub struct UndoOptions {
 
 /// What an undo does to one task or setting.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Reversal {
     /// The part of the change.
     pub part: ChangePart,
@@ -58,7 +56,6 @@ pub struct Reversal {
 
 /// The result of an undo or its dry run.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Undone {
     /// What is reverted. It is empty if the change has been undone already.
     pub reversals: Vec<Reversal>,

@@ -38,7 +38,6 @@ impl<'a> ClusterService<'a> {
     ///
     /// # Errors
     /// [`ServiceError::Denied`] or [`ServiceError::Cluster`].
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn hand_over(
         self,
@@ -59,7 +58,6 @@ impl<'a> ClusterService<'a> {
     }
 
     /// About how many executions a handover checks. It includes those that retention has removed.
-    #[doc(hidden)]
     #[must_use]
     pub fn executions_estimate(self) -> u64 {
         let tenants = self.deps.machine.read(|replica| replica.tenants().len());

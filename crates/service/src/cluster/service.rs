@@ -41,17 +41,14 @@ pub trait Cluster: Send + Sync + 'static {
         Box::pin(std::future::ready(BTreeMap::new()))
     }
     /// Requests the disk usage that the status has no fields for. Members of older releases report none.
-    #[doc(hidden)]
     fn disk_extensions(&self) -> BoxFuture<'static, BTreeMap<NodeId, DiskUseExtension>> {
         Box::pin(std::future::ready(BTreeMap::new()))
     }
     /// Keeps a host's sample on this node, and returns the time until the next one is wanted.
-    #[doc(hidden)]
     fn record_sample(&self, _host: AgentId, _sample: HostSample) -> Duration {
         SAMPLE_INTERVAL
     }
     /// Requests samples from the members, and returns the newest of each host.
-    #[doc(hidden)]
     fn samples(&self, _query: SampleQuery) -> BoxFuture<'static, AgedSamples> {
         Box::pin(std::future::ready(AgedSamples::new()))
     }
@@ -153,7 +150,6 @@ impl DiskStatus {
 
     /// The bytes of all kinds.
     #[must_use]
-    #[doc(hidden)]
     pub fn used_bytes(&self, extension: Option<&DiskUseExtension>) -> u64 {
         let DiskUse { raft_log, snapshots, event_log, read_models, output } = self.used;
         let DiskUseExtension { workspaces, other } = extension.copied().unwrap_or_default();
@@ -330,7 +326,6 @@ impl<'a> ClusterService<'a> {
     /// # Errors
     /// [`ServiceError::Denied`].
     #[boxed('a)]
-    #[doc(hidden)]
     pub async fn disk_extensions(
         self,
         caller: &Caller,

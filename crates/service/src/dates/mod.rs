@@ -25,7 +25,6 @@ use crate::read_models::ExecutionRow;
 
 feature_service! {
     /// Joins and waits by date.
-    #[doc(hidden)]
     DateService, date_service
 }
 

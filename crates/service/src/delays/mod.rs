@@ -44,7 +44,6 @@ crate::feature::feature_service! {
 
 /// Where the time of an execution went.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct DelayExplanation {
     /// One sentence about its start and its deadline.
     pub summary: String,
@@ -58,7 +57,6 @@ pub struct DelayExplanation {
 
 /// A time in which an execution did one thing.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Period {
     /// When it began.
     pub from: Timestamp,

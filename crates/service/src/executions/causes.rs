@@ -42,7 +42,6 @@ const NAMES_SHOWN: usize = 5;
 
 /// Executions of one step that failed in the same way.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct FailureCause {
     /// The step, after those that called it, as in `build/compile`. Empty if the task has no steps of its own.
     pub step: String,
@@ -57,7 +56,6 @@ pub struct FailureCause {
     /// Whether the step, or one that called it, has `allow_failure`. It is then not why the run failed.
     pub is_allowed: bool,
     /// How an earlier attempt of the first failed, if that differs.
-    #[doc(hidden)]
     pub first_cause: Option<String>,
 }
 

@@ -189,7 +189,6 @@ impl Service {
     ///
     /// # Errors
     /// [`ServiceError`] if the cluster cannot do that yet.
-    #[doc(hidden)]
     pub async fn correcting(&self, correction: RetryCorrection) -> Result<Self, ServiceError> {
         if correction.is_empty() {
             return Ok(self.clone());

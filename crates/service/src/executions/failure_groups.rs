@@ -22,7 +22,6 @@ const TRACEBACK_LINES: usize = 40;
 
 /// The executions of a task that are failed, timed out or lost.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct FailureGroups {
     /// Their number.
     pub total: u64,
@@ -38,7 +37,6 @@ pub struct FailureGroups {
 
 /// The failures with one cause.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct FailureGroup {
     /// Selects them in a filter.
     pub cause: Cause,

@@ -7,7 +7,6 @@ pub mod bulk;
 mod bulk_batches;
 pub(crate) mod call_tree;
 pub mod causes;
-#[doc(hidden)]
 pub mod corrections;
 pub mod dead_letters;
 pub mod ending;

@@ -21,7 +21,6 @@ use crate::read_models::ExecutionRow;
 request_body! {
     /// The options of a retry.
     #[derive(Debug, ToSchema)]
-    #[non_exhaustive]
     pub struct ExecutionRetry("a retry") ignoring CORRECTION_FIELDS {
         /// The reason for running despite enforced calendars. It requires the role `admin`, and is recorded.
         #[schema(max_length = 1024)]
@@ -32,7 +31,6 @@ request_body! {
 request_body! {
     /// Why an execution runs despite enforced calendars.
     #[derive(Debug, ToSchema)]
-    #[non_exhaustive]
     pub struct CalendarOverride("an override") {
         /// The reason, for the audit log.
         #[schema(max_length = 1024)]

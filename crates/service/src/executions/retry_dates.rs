@@ -46,7 +46,6 @@ impl ExecutionService<'_> {
     ///
     /// # Errors
     /// [`ServiceError`] if the ledger cannot be read.
-    #[doc(hidden)]
     pub fn closure_against_retry(
         self,
         caller: &Caller,

@@ -21,7 +21,6 @@ const COMMAND_EVENTS_MAX: usize = 4_000;
 
 /// The result of a search for a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StartSearch {
     /// It became or joined this execution. A bulk start is named by its first.
     Found(ExecutionId),

@@ -37,7 +37,6 @@ const ESTIMATES_MAX: usize = 500;
 
 feature_service! {
     /// The verdicts of due occurrences.
-    #[doc(hidden)]
     LedgerService, ledger_service
 }
 

@@ -32,7 +32,6 @@ const ACCOUNTS_WARNED_MAX: usize = 5;
 request_body! {
     /// The memory settings. An omitted or null limit is derived from the nodes' memory.
     #[derive(Debug, ToSchema)]
-    #[non_exhaustive]
     pub struct MemoryConfiguration("memory settings") {
         /// Whether new work is refused at a limit. Otherwise the cluster only warns.
         enforced: bool = required(Field::boolean),
@@ -54,7 +53,6 @@ pub fn memory_settings(node: Node<'_>) -> Result<MemorySettings, Vec<ValidationE
 
 /// The memory limits and the accounts that a caller may see.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct MemoryView {
     /// What an operator has chosen.
     pub settings: MemorySettings,

@@ -4,12 +4,10 @@ pub(crate) mod breakers;
 pub mod gate_input;
 pub(crate) mod gates;
 pub mod memory;
-#[doc(hidden)]
 pub mod pools;
 pub(crate) mod queues;
 pub mod quota_input;
 pub(crate) mod quotas;
-#[doc(hidden)]
 pub mod reservations;
 
 crate::feature::feature_service! {

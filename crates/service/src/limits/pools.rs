@@ -90,7 +90,6 @@ fn is_plain(character: char) -> bool {
 
 impl<'a> LimitService<'a> {
     /// Whether the cluster writes a format that has members.
-    #[doc(hidden)]
     #[must_use]
     pub fn supports_members(self) -> bool {
         self.deps.machine.supports(Capability::PoolMembers)
@@ -100,7 +99,6 @@ impl<'a> LimitService<'a> {
     ///
     /// # Errors
     /// [`ServiceError`].
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn put_pool(
         self,
@@ -158,7 +156,6 @@ impl<'a> LimitService<'a> {
     }
 
     /// The members of a pool. The caller has read the pool.
-    #[doc(hidden)]
     #[must_use]
     pub fn members(self, caller: &Caller, pool: &ConcurrencyLimit) -> PoolMembers {
         let found = self.deps.machine.read(|replica| {

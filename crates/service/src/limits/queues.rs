@@ -39,7 +39,6 @@ pub struct QueueView {
 
 /// What is read only for a single queue.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct QueueDetails {
     /// The traffic by minute, oldest first.
     pub history: Vec<(Timestamp, Traffic)>,

@@ -354,7 +354,6 @@ impl NotificationService<'_> {
     /// # Errors
     /// [`ServiceError`].
     #[cfg(any(test, feature = "testing"))]
-    #[doc(hidden)]
     pub async fn observe_now(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
         let Some(mut observer) = Observer::start(self, tenant, name, Log::Tenant).await? else {
             return Err(super::service::no_such(name));

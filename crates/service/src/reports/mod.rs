@@ -12,7 +12,6 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod text;
-#[doc(hidden)]
 pub mod verdicts;
 
 use escapement_audit::fires::Range;

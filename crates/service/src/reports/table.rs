@@ -31,7 +31,6 @@ impl Report {
     }
 
     /// Its verdicts.
-    #[doc(hidden)]
     #[must_use]
     pub fn verdicts(&self) -> &PeriodVerdicts {
         &self.verdicts

@@ -71,7 +71,6 @@ impl<'a> ReportService<'a> {
     ///
     /// # Errors
     /// [`ServiceError`].
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn verdicts(
         self,

@@ -31,7 +31,6 @@ request_body! {
     /// The definition of a calendar.
     #[derive(Debug, ToSchema)]
     #[schema(as = CalendarDefinition)]
-    #[non_exhaustive]
     pub struct CalendarBody("a calendar") ignoring READ_ONLY {
         /// A human-readable description.
         #[schema(max_length = 4096)]
@@ -88,7 +87,6 @@ impl From<CalendarBody> for Calendar {
 
 /// An element of `windows`.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum AnyWindow {
     /// A weekly or daily window.
     Recurring(Window),

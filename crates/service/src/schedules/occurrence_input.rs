@@ -19,7 +19,6 @@ request_body! {
     /// For how long a task is paused, and why.
     #[derive(Debug, ToSchema)]
     #[schema(as = Pause)]
-    #[non_exhaustive]
     pub struct PauseBody("a pause", now: Timestamp) {
         /// Whether queued and newly started executions also wait until the task is resumed. Those that have begun go on.
         /// Default: false, which does not lift an earlier hold.

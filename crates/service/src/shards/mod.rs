@@ -22,7 +22,6 @@ mod routing;
 use std::sync::{Arc, OnceLock};
 
 pub use self::administration::{MoveReport, MoveTarget, move_target};
-#[doc(hidden)]
 pub use self::attempt_files::{
     FileCopy, FileRetention, Handover, StoredFile, SweepCursor, uploads_for_backup,
 };

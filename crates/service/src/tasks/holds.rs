@@ -22,7 +22,6 @@ use crate::error::ServiceError;
 
 /// What a pause does to the open executions of its task.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct PauseEffect {
     /// How many wait until the task is resumed.
     pub held: usize,
@@ -82,7 +81,6 @@ impl<'a> TaskService<'a> {
     }
 
     /// What the work of an open run would wait for after an approval.
-    #[doc(hidden)]
     #[must_use]
     pub fn hold_after_approval(self, run: ExecutionId) -> Option<Hold> {
         self.deps.machine.read(|replica| replica.hold_after_wait(replica.execution(run)?))

@@ -33,7 +33,6 @@ use crate::read_models::ExecutionRow;
 
 /// The executions of a manual or bulk start.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct StartedJobs {
     /// The first of them.
     pub first: Arc<ExecutionRow>,

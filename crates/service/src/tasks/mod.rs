@@ -31,7 +31,6 @@ pub(crate) mod service;
 pub mod short_form;
 pub(crate) mod successors;
 pub mod survey;
-#[doc(hidden)]
 pub mod uploads;
 pub(crate) mod versions;
 pub mod view;

@@ -35,7 +35,6 @@ impl<'a> TaskService<'a> {
     ///
     /// # Errors
     /// [`ServiceError`].
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn owned_by(self, caller: &Caller, owner: &str) -> Result<Vec<TaskId>, ServiceError> {
         caller.may(Permission::Read)?;
@@ -68,7 +67,6 @@ impl<'a> TaskService<'a> {
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] unless the new owner is known to have the rights to save it, or another [`ServiceError`].
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn change_owner(
         self,

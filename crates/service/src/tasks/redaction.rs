@@ -40,7 +40,6 @@ fn hidden_url(url: &str) -> Option<String> {
 }
 
 /// Masks the literal credentials of a definition, and returns whether it had any.
-#[doc(hidden)]
 pub fn conceal(definition: &mut Definition) -> bool {
     !Concealed::take_from(definition).is_empty()
 }
@@ -84,7 +83,6 @@ impl Concealed {
 }
 
 /// Masks the definition in the JSON data of an event.
-#[doc(hidden)]
 pub fn conceal_event(event: &Event, data: &mut Value) {
     let Some(shown) = data.get_mut("definition") else { return };
     match event {
@@ -221,7 +219,6 @@ fn plaintext_advice(text: &Text<'_>, masked: &str) -> String {
 }
 
 /// The strings of an action and of its steps that get secrets or ID tokens, each with its JSON Pointer.
-#[doc(hidden)]
 #[must_use]
 pub fn texts_with_secrets(action: &Action) -> Vec<(String, String)> {
     let mut texts = Vec::new();

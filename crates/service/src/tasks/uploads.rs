@@ -132,7 +132,6 @@ impl<'a> TaskService<'a> {
     /// # Errors
     /// [`ServiceError::Invalid`] if the task takes no file, or the file is too large, and
     /// [`ServiceError::StorageQuota`] if it does not fit into the quota.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn begin_upload(
         self,
@@ -167,7 +166,6 @@ impl<'a> TaskService<'a> {
     ///
     /// # Errors
     /// [`ServiceError::Unprepared`] unless a majority of the nodes has stored it.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn finish_upload(self, mut file: IncomingFile) -> Result<Upload, ServiceError> {
         file.end();
@@ -265,7 +263,6 @@ impl<'a> TaskService<'a> {
     }
 
     /// The uploads that the executions of a task have, by id. `None` while this node cannot tell.
-    #[doc(hidden)]
     #[must_use]
     pub fn uploads_in_use(self, tenant: TenantId, task: TaskId) -> Option<BTreeMap<ExecutionId, Upload>> {
         let mut query = ExecutionQuery { task: Some(task), ..ExecutionQuery::newest(PAGE_ROWS) };

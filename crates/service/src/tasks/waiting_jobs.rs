@@ -105,7 +105,6 @@ impl<'a> TaskService<'a> {
     ///
     /// # Errors
     /// [`ServiceError`], before any change, if a job cannot get that definition.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn resume_with_latest(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
         self.barrier().await?;

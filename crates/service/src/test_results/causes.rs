@@ -11,7 +11,6 @@ const CAUSES_MAX: usize = 50;
 
 /// The cases whose messages differ only in numbers and ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CaseCause {
     /// The cause.
     pub cause: Cause,

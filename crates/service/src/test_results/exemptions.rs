@@ -28,7 +28,6 @@ const EXPIRED_LISTED: Span = Span::hours(30 * 24);
 request_body! {
     /// The quarantine of a test case, or the exclusion of a run from flakiness.
     #[derive(Debug, ToSchema)]
-    #[non_exhaustive]
     pub struct WantedTestExemption("a quarantine or exclusion") {
         /// The case to quarantine: its full name, or the last parts of it if they are unique. Either this or `run` is required.
         #[schema(example = "tests/test_shop.py::test_pay")]
@@ -46,7 +45,6 @@ request_body! {
 
 /// A case or a run, as a user has named it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum TargetName {
     /// The full name of a case, or its last parts.
     Case(String),

@@ -27,7 +27,6 @@ mod trend;
 
 pub use escapement_executor::junit::{CaseCounts, CaseStatus};
 pub use escapement_executor::test_plan::SCRIPT_VARIABLE as SPLIT_SCRIPT_VARIABLE;
-#[doc(hidden)]
 pub use escapement_executor::test_plan::runner_arguments;
 
 pub use self::causes::CaseCause;

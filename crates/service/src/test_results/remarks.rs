@@ -21,7 +21,6 @@ pub(super) const NAMED_CASES_MAX: usize = 5;
 
 /// A case that is quarantined now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct QuarantinedCase {
     /// Its full name.
     pub full_name: String,
@@ -35,7 +34,6 @@ pub struct QuarantinedCase {
 
 /// A run in the context of its task's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RunRemarks {
     /// The run, if it has results of its own.
     pub run: Option<TestRun>,

@@ -24,7 +24,6 @@ const COMMIT_DIGITS: usize = 10;
 
 /// What has become of a case that failed at least once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum CaseGroup {
     /// It began to fail in the latest runs.
     NewlyFailing,
@@ -54,7 +53,6 @@ impl CaseGroup {
 
 /// One run of a trend.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TestRun {
     /// Its execution.
     pub id: ExecutionId,
@@ -90,7 +88,6 @@ pub struct TestRun {
 
 /// One case in one step and matrix item.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CaseTrend {
     /// Its group.
     pub group: CaseGroup,
@@ -112,7 +109,6 @@ pub struct CaseTrend {
 
 /// The results of a task's latest runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TestTrend {
     /// The runs, from the oldest.
     pub runs: Vec<TestRun>,

@@ -155,7 +155,6 @@ pub(super) fn commit(
 
 impl TestNode {
     /// Starts accepting the output and the files of external workers. Must be called in a `LocalSet`.
-    #[doc(hidden)]
     pub fn accept_uploads(&self) {
         self.service.agent_service().start_gateway(GatewayDependencies {
             node: WORKER.0,

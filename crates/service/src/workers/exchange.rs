@@ -36,7 +36,6 @@ type Ending<'o> = (&'o mut ReportOutcome, Completion);
 
 /// Reports on attempts, and a request for the next ones.
 #[derive(ToSchema)]
-#[non_exhaustive]
 pub struct ExchangeRequest {
     /// The worker's name, shown in attempts.
     #[schema(example = "runner-7")]
@@ -55,7 +54,6 @@ pub struct ExchangeRequest {
 
 /// The requests about one attempt, in the order in which they take effect. At least one is required.
 #[derive(ToSchema)]
-#[non_exhaustive]
 pub struct AttemptReport {
     /// The execution.
     pub id: String,
@@ -68,7 +66,6 @@ pub struct AttemptReport {
 }
 
 /// A parsed [`ExchangeRequest`].
-#[non_exhaustive]
 pub struct Exchange<'n> {
     /// The request for executions, which may be for none.
     pub lease: LeaseRequest,
@@ -86,7 +83,6 @@ struct Report<'n> {
 
 /// What became of one report.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ReportOutcome {
     /// The execution.
     pub id: ExecutionId,

@@ -72,7 +72,6 @@ pub struct LeasedExecution {
 
 /// What a worker needs to run an attempt. It comes from the replicated state, so it does not wait for the read models.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Job {
     /// The execution, as it was leased.
     pub execution: Arc<Execution>,

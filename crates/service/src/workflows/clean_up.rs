@@ -13,7 +13,6 @@ use crate::caller::Caller;
 
 /// A `finally` step that has run, and where a retry would have to begin to make up for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CleanUp {
     /// The `finally` step, after those that called it, as in `test/stop`.
     pub step: String,

@@ -13,7 +13,6 @@ use crate::read_models::ExecutionRow;
 
 /// The steps of a run that have an item for each host, and the hosts that the run has reached.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct HostGrid<'a> {
     /// The columns, in dependency order.
     pub steps: Vec<&'a WorkflowStep>,
@@ -25,7 +24,6 @@ pub struct HostGrid<'a> {
 
 /// One host of a [`HostGrid`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct HostRow<'a> {
     /// Its name.
     pub name: &'a Arc<str>,

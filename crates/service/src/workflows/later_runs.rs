@@ -66,7 +66,6 @@ fn is_guarded_work(planned: &PlannedStep) -> bool {
 impl<'a> WorkflowService<'a> {
     /// The later run to name beside a run that can be retried, or that is being retried. It is only advice, so a run
     /// that cannot be read has none.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn later_run_of(self, run: &WorkflowView) -> Option<LaterRun> {
         let is_retried = run.row.workflow.as_ref()?.round > 1;

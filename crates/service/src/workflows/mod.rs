@@ -5,7 +5,6 @@ pub mod approvals;
 pub mod clean_up;
 mod failed_cases;
 pub mod host_grid;
-#[doc(hidden)]
 pub mod later_runs;
 mod member_retries;
 pub mod publication_input;

@@ -44,7 +44,6 @@ request_body! {
     /// Where a run of a workflow continues.
     #[derive(Debug, Default, ToSchema)]
     #[schema(as = RunRetry)]
-    #[non_exhaustive]
     pub struct RunRetryBody("a retry of a run") ignoring CORRECTION_FIELDS {
         /// The step to repeat, with all that follow it. Without it, the run continues from what failed.
         from: Option<String> = optional(read::line(NAME_BYTES_MAX)),

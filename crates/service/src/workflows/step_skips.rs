@@ -25,7 +25,6 @@ request_body! {
     /// The step without which a run goes on.
     #[derive(Debug, ToSchema)]
     #[schema(as = StepSkip)]
-    #[non_exhaustive]
     pub struct StepSkipBody("a skip of a step") {
         /// The step's name.
         step: String = required(read::line(NAME_BYTES_MAX)),

@@ -28,7 +28,6 @@ const HOSTS_NAMED_MAX: usize = 100;
 
 /// See the [module](self). It is empty for any other execution.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StepSummary {
     /// The steps that were skipped, in dependency order.
     pub skipped: Vec<String>,

@@ -156,7 +156,6 @@ pub(crate) fn encrypt_artifacts(data: &Path, keys: &DataKeys) -> io::Result<()> 
 ///
 /// # Errors
 /// Those of `sink`, or if the files cannot be listed.
-#[doc(hidden)]
 pub fn read_uploads(
     data: &Path,
     archive: Option<&ArchiveLocation>,

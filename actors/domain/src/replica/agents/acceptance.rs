@@ -85,7 +85,6 @@ impl Replica {
     }
 
     /// Whether `if_offline: fail` ends an attempt: its host is out of contact, and its supervisor has ended it by now.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_silent_past_timeout(&self, open: &Execution, now: Timestamp) -> bool {
         let fails = open.rules.requirement.host().is_some_and(|needs| needs.if_offline == IfOffline::Fail);

@@ -82,7 +82,6 @@ impl Replica {
     }
 
     /// The awaited dates for which the state knows of no unfinished work.
-    #[doc(hidden)]
     #[must_use]
     pub fn passable_dates(&self) -> Vec<PassableDate> {
         let dates = self.workflows.awaited_dates();

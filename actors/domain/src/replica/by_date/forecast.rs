@@ -245,7 +245,6 @@ struct Watched {
 
 impl Replica {
     /// When a pending occurrence is expected to have succeeded; `None` unless its task has succeeded before.
-    #[doc(hidden)]
     #[must_use]
     pub fn expected_end(&self, task: &Task, date: Day, at: Timestamp, now: Timestamp) -> Option<Timestamp> {
         self.by_date.usual.get(&(task.tenant, task.id))?;
@@ -255,7 +254,6 @@ impl Replica {
     }
 
     /// Continues the search after a task.
-    #[doc(hidden)]
     #[must_use]
     pub fn deadlines_at_risk(&self, after: Option<(TenantId, TaskId)>, now: Timestamp) -> RiskSearch {
         let mut search = RiskSearch::default();

@@ -285,33 +285,28 @@ impl ByDate {
 
 impl Replica {
     /// The outcome that joins and waits get from a task for a date.
-    #[doc(hidden)]
     #[must_use]
     pub fn outcome_for_date(&self, tenant: TenantId, task: TaskId, date: Day) -> Option<&StepOutcome> {
         self.by_date.day((tenant, task), date)?.outcome.as_ref()
     }
 
     /// The tasks that join a task by date, or wait for it.
-    #[doc(hidden)]
     pub fn date_dependents(&self, tenant: TenantId, task: TaskId) -> impl Iterator<Item = &Task> {
         self.by_date.dependents((tenant, task)).filter_map(move |id| self.task(tenant, id))
     }
 
     /// The tasks that a task joins by date, or waits for.
-    #[doc(hidden)]
     pub fn awaited_by_date(&self, task: &Task) -> impl Iterator<Item = TaskId> {
         self.by_date.tasks.get(&(task.tenant, task.id)).into_iter().flat_map(|task| &task.awaited).copied()
     }
 
     /// Whether a join by date has run for a date.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_joined(&self, tenant: TenantId, task: TaskId, date: Day) -> bool {
         self.by_date.join((tenant, task), date).is_some_and(|join| join.has_run)
     }
 
     /// The date that a join is waiting for, and the predecessors that it still lacks.
-    #[doc(hidden)]
     #[must_use]
     pub fn incomplete_date(&self, tenant: TenantId, task: TaskId) -> Option<(Day, Vec<TaskId>)> {
         let date = self.by_date.open_date((tenant, task))?;
@@ -335,13 +330,11 @@ impl Replica {
     }
 
     /// The tasks that need a [`DateRequest::Recall`](crate::by_date::DateRequest::Recall).
-    #[doc(hidden)]
     pub fn unrecalled_tasks(&self) -> impl Iterator<Item = (TenantId, TaskId)> {
         self.by_date.unrecalled.keys().copied()
     }
 
     /// Whether the leader has [questions](Replica::date_plans) to answer.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_date_questions(&self) -> bool {
         !self.by_date.questions.is_empty()

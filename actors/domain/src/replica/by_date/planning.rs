@@ -19,7 +19,6 @@ use crate::workflow::Wait;
 
 impl Replica {
     /// The answers that fit in one command.
-    #[doc(hidden)]
     #[must_use]
     pub fn date_plans(&self) -> Vec<DatePlan> {
         let plan = |(&(tenant, (sequence, task)), question): (&super::QuestionKey, &Question)| {
@@ -37,14 +36,12 @@ impl Replica {
     }
 
     /// The clock of a task's business dates.
-    #[doc(hidden)]
     #[must_use]
     pub fn business_clock_of(&self, task: &Task) -> Option<BusinessClock> {
         Some(self.dating_clock(task.tenant, &task.definition.open_definition().ok()?))
     }
 
     /// The business date of a task in a run that began with this occurrence, at this scheduled time.
-    #[doc(hidden)]
     #[must_use]
     pub fn date_of(&self, tenant: TenantId, task: TaskId, origin: Occurrence, at: Timestamp) -> Option<Day> {
         let by_clock = || {

@@ -23,7 +23,6 @@ use crate::start::Way;
 impl Replica {
     /// The tasks that a rerun of a task runs, each after those that it needs. They include those that its success would start
     /// anyway. The search ends above [`RERUN_TASKS_MAX`].
-    #[doc(hidden)]
     #[must_use]
     pub fn rerun_list(
         &self,
@@ -86,7 +85,6 @@ impl Replica {
     }
 
     /// The latest date for which a rerun has yet to start a task, and the tasks that must succeed first.
-    #[doc(hidden)]
     #[must_use]
     pub fn pending_rerun(&self, tenant: TenantId, task: TaskId) -> Option<(Day, Vec<TaskId>)> {
         let mut days = self.by_date.tasks.get(&(tenant, task))?.days.iter().rev();

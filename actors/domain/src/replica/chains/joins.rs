@@ -15,7 +15,6 @@ use crate::task::trigger::AfterCondition;
 impl Replica {
     /// The tasks that the successes of a [rerun](Self::rerun_list) start besides: joins by order, tasks with `after` in a
     /// list of triggers, and their chains. Their runs are no occurrences, so the rerun withdraws none of their results.
-    #[doc(hidden)]
     #[must_use]
     pub fn rerun_followers(&self, tenant: TenantId, entries: &[RerunEntry]) -> Vec<RerunEntry> {
         let graph = &self.chains.graph;

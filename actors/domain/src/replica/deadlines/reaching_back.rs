@@ -15,7 +15,6 @@ impl Deadlines {
     }
 
     /// Whether any task has a deadline.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_rules(&self) -> bool {
         !self.tasks.is_empty()

@@ -100,7 +100,6 @@ impl LimitState {
     }
 
     /// The named members of a pool.
-    #[doc(hidden)]
     #[must_use]
     pub fn members(&self) -> &[Arc<str>] {
         self.members.as_deref().map_or(&[], Vec::as_slice)

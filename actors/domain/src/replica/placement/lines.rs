@@ -19,7 +19,6 @@ const LINES_MAX: usize = 500;
 
 /// What the executions in a line have in common.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Line {
     /// What must run them.
     pub requirement: Requirement,
@@ -33,7 +32,6 @@ pub struct Line {
 
 /// Why the executions in a line wait, from now until the line's next note.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct WaitNote {
     /// The line.
     pub line: Line,

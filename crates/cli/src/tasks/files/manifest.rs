@@ -37,7 +37,6 @@ const LEADING_FIELDS: [&str; 14] = [
 
 /// A task definition from a file.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Manifest {
     /// The task's name.
     pub name: String,
@@ -48,7 +47,6 @@ pub struct Manifest {
 
 /// The contents of one or more files.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Definitions {
     /// The tasks, in the order of the files.
     pub tasks: Vec<Manifest>,

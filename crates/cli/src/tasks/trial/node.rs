@@ -31,7 +31,6 @@ pub struct TemporaryNode {
 }
 
 /// What a temporary node reports.
-#[non_exhaustive]
 pub enum NodeEvent {
     /// Its state has changed. The first one means that it is ready.
     Changed,

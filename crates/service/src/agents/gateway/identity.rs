@@ -83,7 +83,6 @@ pub struct AuthenticatedAgent {
 
 impl AuthenticatedAgent {
     /// Its tenant and its name.
-    #[doc(hidden)]
     #[must_use]
     pub fn id(&self) -> &AgentId {
         &self.id

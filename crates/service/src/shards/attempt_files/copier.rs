@@ -114,7 +114,6 @@ pub struct Handover {
 
 impl<'a> ShardService<'a> {
     /// Makes second copies for the lifetime of the node.
-    #[doc(hidden)]
     #[boxed('a)]
     pub async fn keep_second_copies(self, retention: FileRetention) {
         self.gateway.copier.retention.get_or_init(|| retention);
@@ -122,7 +121,6 @@ impl<'a> ShardService<'a> {
     }
 
     /// Has this node replace its damaged output from the second copies.
-    #[doc(hidden)]
     pub fn repair_output(self) {
         self.gateway.copier.has_damage.store(true, Ordering::Relaxed);
     }

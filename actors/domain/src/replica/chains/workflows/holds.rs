@@ -63,14 +63,12 @@ impl Workflows {
 
 impl Replica {
     /// What the work of a run would wait for, if an approval or a wait ended now.
-    #[doc(hidden)]
     #[must_use]
     pub fn hold_after_wait(&self, whole: &Execution) -> Option<Hold> {
         self.hold_on_task(self.task(whole.tenant, whole.task)?, whole.options().override_reason.is_some())
     }
 
     /// What a run waits for after an approval or a wait.
-    #[doc(hidden)]
     #[must_use]
     pub fn hold_on_run(&self, whole: &Execution) -> Option<Hold> {
         self.workflow_run(whole.id).filter(|run| run.is_held && run.stopped.is_none())?;

@@ -60,7 +60,6 @@ impl Replica {
     }
 
     /// Whether the runs of a workflow keep the results of all steps, for the chains, joins and waits after it.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_result_awaited(&self, tenant: TenantId, task: TaskId) -> bool {
         self.supports(Capability::RunRoles)

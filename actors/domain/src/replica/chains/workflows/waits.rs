@@ -270,7 +270,6 @@ impl Replica {
     }
 
     /// What an open `wait` step waits for, as the object of "waiting". The text is stored in events.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaited_by(&self, step: &Execution, name_of: &dyn Fn(TaskId) -> String) -> Option<String> {
         let (.., planned) = self.step_of(step)?;
