@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures empty jobs through one worker, beside other job queues. Every server syncs each write.
 
-Needs Node.js 22, npm, wrk, redis-server, and PostgreSQL's initdb and postgres. Prints one JSON object for each run.
+Needs Node.js 26, npm, wrk, redis-server, and PostgreSQL's initdb and postgres. Prints one JSON object for each run.
 CPU time is that of the whole machine, so it must be otherwise idle.
 """
 

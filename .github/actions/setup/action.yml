@@ -11,7 +11,7 @@ runs:
         apt-get install -qq --yes --no-install-recommends python3-venv python3-pip
     - uses: actions/setup-node@v5
       with:
-        node-version: 20
+        node-version: 26
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
