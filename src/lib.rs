@@ -1,8 +1,6 @@
 //! The `escapement` program: its command line, its configuration, and the process that runs a node.
 //!
 //! The layers below it are in `crates/`, `actors/` and `raft/`; see `ARCHITECTURE.md`.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod command_line;
 pub mod config;

@@ -21,8 +21,6 @@
 //! | `pool` | every node and host | the threads for work that grows with a user's input. Tenants take turns there |
 //! | `persistence` | | the frames, encryption and damage reports that these three share |
 //! | `ports` | | the traits for all I/O: log, leader, clock, entropy, storage, files, artifacts, executors |
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod agent;
 pub mod attempt;

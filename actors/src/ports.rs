@@ -67,8 +67,8 @@ pub trait DiskMonitor: Send + Sync + 'static {
     /// Returns the most recently measured disk usage of the node's data.
     fn used(&self) -> DiskUse;
     /// Returns the usage of everything else in the node's directory.
-    fn used_besides(&self) -> DiskUseExtension {
-        DiskUseExtension::default()
+    fn used_besides(&self) -> OtherDiskUse {
+        OtherDiskUse::default()
     }
 }
 
@@ -98,7 +98,7 @@ pub struct DiskUse {
 
 /// The bytes of a node's directory that [`DiskUse`] does not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DiskUseExtension {
+pub struct OtherDiskUse {
     /// The workspaces of runs.
     pub workspaces: u64,
     /// All files of no other kind.

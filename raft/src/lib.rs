@@ -51,8 +51,6 @@
 //! openraft's core is compiled here only.
 //!
 //! Does not contain: tasks, HTTP, sled, wall clocks, or any knowledge of what a command means.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod barrier;
 mod change;

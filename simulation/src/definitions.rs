@@ -5,15 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_domain::codec::Since;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::expression::Expression;
-use escapement_domain::extension::CalendarExtension;
-use escapement_domain::extension::TriggerExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
 use escapement_domain::task::action::{Action, Completion, HttpAction, ProcessAction};
 use escapement_domain::task::definition::{
     CircuitBreaker, Definition, Delivery, Misfire, MisfirePolicy, Overlap, Retry,
 };
-use escapement_domain::task::trigger::{AfterCondition, Dst, IfPast, Syntax, Trigger};
+use escapement_domain::task::trigger::{AfterCondition, Dst, IfPast, Syntax, Trigger, TriggerOptions};
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use crate::rng::SimRng;
@@ -96,9 +94,9 @@ pub(crate) fn maybe_add_filter_expression(definition: &mut Definition) {
     if matches!(definition.trigger, Trigger::Event { .. })
         && let Some((text, _)) = FILTER_EXPRESSIONS.get(usize::from(definition.priority / 2))
     {
-        let mut trigger = TriggerExtension::default();
-        trigger.filter = Expression::parse(text, &["event"]).ok();
-        definition.extension.change(|extension| extension.triggers = vec![trigger]);
+        let filter = Expression::parse(text, &["event"]).ok();
+        let trigger = TriggerOptions { filter, ..TriggerOptions::default() };
+        definition.trigger_options = vec![trigger];
     }
 }
 
@@ -242,14 +240,7 @@ pub fn draw_calendar(rng: &mut SimRng, now: Timestamp) -> Calendar {
     let window =
         Window { weekly: false, from: minute(from), to: minute(from + length), timezone: Some("UTC".into()) };
     let mode = if rng.per_mille(800) { CalendarMode::Exclude } else { CalendarMode::Only };
-    Calendar {
-        description: String::new(),
-        mode,
-        timezone: None,
-        days: Vec::new(),
-        windows: vec![window],
-        extension: CalendarExtension::default(),
-    }
+    Calendar { mode, windows: vec![window], ..Calendar::default() }
 }
 
 pub(crate) fn overlap(rng: &mut SimRng) -> Overlap {

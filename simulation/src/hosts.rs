@@ -128,7 +128,7 @@ fn by_host() -> Definition {
     };
     let mut definition =
         Definition { action: Action::Workflow { steps, since: Since }, ..task(12_000, 0, 0, hosts) };
-    definition.extension.change(|extension| extension.host_order = Some(HostOrder::ByHost));
+    definition.host_order = Some(HostOrder::ByHost);
     definition
 }
 
@@ -136,7 +136,7 @@ fn by_host() -> Definition {
 fn rebooting() -> Definition {
     let stdin = Behaviour { takes_ms: 300, fails_per_mille: 100 }.text();
     let mut action = Action::Process(ProcessAction { stdin, ..ProcessAction::new("/sbin/reboot") });
-    action.change_extension(|extension| extension.reboots = true);
+    action.change_setup(|setup| setup.reboots = true);
     Definition {
         action,
         timeout: Span::seconds(20),
@@ -148,13 +148,12 @@ fn rebooting() -> Definition {
 
 fn in_workspace() -> Definition {
     let step = |name: &str, needs: &[&str], is_shared, fails_per_mille| {
-        let mut workspace = Workspace::default();
-        workspace.git = Some("https://git.example/shop.git".into());
-        workspace.is_shared = is_shared;
+        let workspace =
+            Workspace { git: Some("https://git.example/shop.git".into()), is_shared, ..Workspace::default() };
 
         let stdin = Behaviour { takes_ms: 600, fails_per_mille }.text();
         let mut action = Action::Process(ProcessAction { stdin, ..ProcessAction::new("/bin/make") });
-        action.change_extension(|extension| extension.workspace = Some(workspace));
+        action.change_setup(|setup| setup.workspace = Some(workspace));
         Step {
             needs: needs.iter().map(ToString::to_string).collect(),
             ..Step::new(name, StepWork::Action(action))

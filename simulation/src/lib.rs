@@ -7,8 +7,6 @@
 //! Invariants: a seed and a profile determine a run bit for bit ([`trace`]). The checker ([`invariants`])
 //! reads only what the clients, the witness and the event log report. Does not contain: HTTP, sled or real
 //! disks, which the end-to-end tests cover.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod definitions;
 pub mod evidence;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use escapement_domain::codec::Since;
-use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
 use escapement_domain::task::action::Action;
@@ -165,7 +164,7 @@ pub(crate) fn rolled_back_task(is_load: bool) -> Definition {
             from: Some("/previous/result/last/n".into()),
         };
         definition.parameters.insert("since".into(), since);
-        definition.extension.change(|extension| extension.reads_previous = true);
+        definition.reads_previous = true;
     }
     definition
 }
@@ -180,15 +179,12 @@ pub(crate) fn freeze(now: Timestamp, minutes: i64) -> Calendar {
     let [from, to] = [minutes, minutes + 1]
         .map(|offset| u16::try_from((now.0 / 60_000 + offset) % (24 * 60)).unwrap_or(0));
     let windows = vec![Window { weekly: false, from, to, timezone: None }];
-    let mut extension = CalendarExtension::default();
-    extension.is_enforced = true;
     Calendar {
-        description: String::new(),
         mode: CalendarMode::Exclude,
         timezone: Some("UTC".into()),
-        days: Vec::new(),
         windows,
-        extension,
+        is_enforced: true,
+        ..Calendar::default()
     }
 }
 

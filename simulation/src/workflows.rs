@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use escapement_domain::codec::Since;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::expression::Expression;
-use escapement_domain::extension::TriggerExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::action::{Action, Completion, HttpAction};
 use escapement_domain::task::definition::{Definition, Delivery, Overlap};
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::trigger::Trigger;
+use escapement_domain::task::trigger::{Trigger, TriggerOptions};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::{Approval, Axis, Call, Step, StepWork, When};
 
@@ -168,12 +167,12 @@ fn joins() -> Definition {
         step(4, StepWork::Approval(approval), &[3], When::Succeeded),
         step(5, work(10, 0), &[4], When::Succeeded),
     ];
-    steps[0].extension.change(|extension| extension.allows_failure = true);
-    steps[1].extension.change(|extension| extension.split = Some(2));
-    steps[4].extension.change(|extension| {
-        extension.expression = Expression::parse("steps.s3.result.odd == 1", &["steps"]).ok()
+    steps[0].options.change(|options| options.allows_failure = true);
+    steps[1].options.change(|options| options.split = Some(2));
+    steps[4].options.change(|options| {
+        options.expression = Expression::parse("steps.s3.result.odd == 1", &["steps"]).ok()
     });
-    steps[3..].iter_mut().for_each(|step| step.extension.change(|extension| extension.is_join = true));
+    steps[3..].iter_mut().for_each(|step| step.options.change(|options| options.is_join = true));
 
     let action = Action::Workflow { steps, since: Since };
     Definition { overlap: Overlap::Allow, ..Definition::new("joins", Trigger::Manual, action) }
@@ -194,7 +193,7 @@ pub(crate) fn repairable(allows_failure: bool, rng: &mut SimRng) -> Definition {
         only_if("/steps/s1/result/odd", step(4, work(10, 0), &[1], When::Succeeded)),
         Step { is_finally: true, ..step(5, work(10, 0), &[], When::Succeeded) },
     ];
-    steps[1].extension.change(|extension| extension.allows_failure = allows_failure);
+    steps[1].options.change(|options| options.allows_failure = allows_failure);
 
     let mode = Parameter { schema: r#"{"type":"integer"}"#.into(), default: Some("0".into()), from: None };
     Definition {
@@ -228,14 +227,12 @@ pub(crate) fn load(has_steps: bool) -> Definition {
             .parameters
             .insert(name.into(), Parameter { schema: "{}".into(), default: Some("-1".into()), from });
     }
-    definition.extension.change(|extension| {
-        extension.reads_previous = true;
-        for position in 0..4 {
-            let mut trigger = TriggerExtension::default();
-            trigger.parameters = Some(Sealed::in_clear(format!(r#"{{"source":{position}}}"#).into_bytes()));
-            extension.triggers.push(trigger);
-        }
-    });
+    definition.reads_previous = true;
+    for position in 0..4 {
+        let parameters = Some(Sealed::in_clear(format!(r#"{{"source":{position}}}"#).into_bytes()));
+        let trigger = TriggerOptions { parameters, ..TriggerOptions::default() };
+        definition.trigger_options.push(trigger);
+    }
     definition
 }
 
@@ -272,7 +269,7 @@ pub(crate) fn draw(rng: &mut SimRng, tasks: &[TaskId], callable: &[TaskId]) -> D
         && let Action::Workflow { steps, .. } = &mut definition.action
     {
         for step in steps.iter_mut().filter(|step| step.retry.is_some() && step.action().is_some()) {
-            step.extension.change(|extension| extension.delivery = Some(Delivery::AtLeastOnce));
+            step.options.change(|options| options.delivery = Some(Delivery::AtLeastOnce));
         }
     }
     maybe_add_upstream(&mut definition, rng, tasks);
@@ -288,15 +285,15 @@ fn add_joins(step: &mut Step, rng: &mut SimRng) {
     let excludes = !step.matrix.is_empty() && rng.per_mille(500);
     let is_split = step.max_parallel.is_some() && step.action().is_some();
 
-    step.extension.change(|extension| {
-        extension.is_join = is_join;
-        extension.split = is_split.then_some(2);
-        extension.allows_failure = !is_approval && rng.per_mille(250);
-        extension.expression = pointer.and_then(|pointer| {
+    step.options.change(|options| {
+        options.is_join = is_join;
+        options.split = is_split.then_some(2);
+        options.allows_failure = !is_approval && rng.per_mille(250);
+        options.expression = pointer.and_then(|pointer| {
             Expression::parse(&format!("{} == 1", pointer[1..].replace('/', ".")), &["steps", "parameters"])
                 .ok()
         });
-        extension.exclude.extend(excludes.then(|| [("part".into(), "1".into())].into()));
+        options.exclude.extend(excludes.then(|| [("part".into(), "1".into())].into()));
     });
 }
 

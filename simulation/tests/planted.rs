@@ -19,7 +19,7 @@ mod starts;
 mod test_results;
 mod verdicts;
 
-use escapement_domain::planted::{Bug, Defect};
+use escapement_domain::planted::Bug;
 use escapement_simulation::plants::{Plant, Planted};
 use escapement_simulation::profile::Profile;
 use escapement_simulation::run::{RunOptions, run};
@@ -33,8 +33,8 @@ fn check_found(plant: Plant, profile: Profile, from: u64, by: &[&str]) {
     let planted = Planted::with(plant).expect("the tests are built with the feature");
     // The drill at the end of a notification run takes as long as the faults of another profile.
     let active_ms = Some(match profile {
-        Profile::Notifications if matches!(plant, Plant::Defect(Defect::EarlyNodeIncident)) => 40_000,
-        Profile::Starts if matches!(plant, Plant::Defect(Defect::TruncatedBulkOperation)) => 40_000,
+        Profile::Notifications if matches!(plant, Plant::Program(Bug::EarlyNodeIncident)) => 40_000,
+        Profile::Starts if matches!(plant, Plant::Program(Bug::TruncatedBulkOperation)) => 40_000,
         Profile::Notifications | Profile::Shards | Profile::Starts => 10_000,
         Profile::Workflows | Profile::Timers | Profile::Upgrade => 20_000,
         Profile::Offline => 40_000,
@@ -194,7 +194,7 @@ fn a_step_of_a_chain_that_is_forgotten_is_found() {
 #[test]
 #[ignore = "long"]
 fn an_ignored_after_in_a_list_of_triggers_is_found() {
-    check_found(Plant::Defect(Defect::IgnoredListedAfter), Profile::Calm, 1, &["followed"]);
+    check_found(Plant::Program(Bug::IgnoredListedAfter), Profile::Calm, 1, &["followed"]);
 }
 
 #[test]
@@ -329,13 +329,13 @@ fn steps_that_ignore_the_quota_are_found() {
 #[test]
 #[ignore = "long"]
 fn an_account_that_keeps_ended_executions_is_found() {
-    check_found(Plant::Defect(Defect::LeakedAccount), Profile::Workflows, 1, &["accounts"]);
+    check_found(Plant::Program(Bug::LeakedAccount), Profile::Workflows, 1, &["accounts"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn work_beyond_the_memory_limit_is_found() {
-    check_found(Plant::Defect(Defect::IgnoredMemoryLimit), Profile::Workflows, 1, &["memory"]);
+    check_found(Plant::Program(Bug::IgnoredMemoryLimit), Profile::Workflows, 1, &["memory"]);
 }
 
 #[test]
@@ -353,15 +353,15 @@ fn a_bound_attempt_that_silence_revokes_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_rollout_that_takes_hosts_too_early_is_found() {
-    check_found(Plant::Defect(Defect::BatchesByStep), Profile::Agents, 3, &["one-batch"]);
-    check_found(Plant::Defect(Defect::PostponedFailedHost), Profile::Agents, 3, &["failed-first"]);
+    check_found(Plant::Program(Bug::BatchesByStep), Profile::Agents, 3, &["one-batch"]);
+    check_found(Plant::Program(Bug::PostponedFailedHost), Profile::Agents, 3, &["failed-first"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_step_without_the_directory_or_the_commit_of_its_run_is_found() {
-    check_found(Plant::Defect(Defect::ScatteredWorkspace), Profile::Agents, 3, &["one-directory"]);
-    check_found(Plant::Defect(Defect::ForgottenCommit), Profile::Agents, 3, &["one-commit"]);
+    check_found(Plant::Program(Bug::ScatteredWorkspace), Profile::Agents, 3, &["one-directory"]);
+    check_found(Plant::Program(Bug::ForgottenCommit), Profile::Agents, 3, &["one-commit"]);
 }
 
 #[test]
@@ -475,7 +475,7 @@ fn a_host_that_holds_up_the_others_is_found() {
 #[test]
 #[ignore = "long"]
 fn a_repeated_reboot_is_found() {
-    check_found(Plant::Defect(Defect::RepeatedReboot), Profile::Agents, 3, &["retried"]);
+    check_found(Plant::Program(Bug::RepeatedReboot), Profile::Agents, 3, &["retried"]);
 }
 
 #[test]
@@ -511,60 +511,60 @@ fn a_backlog_that_outlives_its_task_is_found() {
 #[test]
 #[ignore = "long"]
 fn an_upgrade_that_forgets_responses_is_found() {
-    check_found(Plant::Defect(Defect::ForgetfulUpgrade), Profile::Upgrade, 2, &["remembered"]);
+    check_found(Plant::Program(Bug::ForgetfulUpgrade), Profile::Upgrade, 2, &["remembered"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn the_values_of_another_schedule_are_found() {
-    check_found(Plant::Defect(Defect::MixedUpSchedules), Profile::Workflows, 1, &["trigger-values"]);
+    check_found(Plant::Program(Bug::MixedUpSchedules), Profile::Workflows, 1, &["trigger-values"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_watermark_that_a_backfill_moves_is_found() {
-    check_found(Plant::Defect(Defect::BackfilledWatermark), Profile::Workflows, 3, &["watermark"]);
+    check_found(Plant::Program(Bug::BackfilledWatermark), Profile::Workflows, 3, &["watermark"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_join_that_passes_a_rejected_approval_is_found() {
-    check_found(Plant::Defect(Defect::WaivedApproval), Profile::Workflows, 1, &["approved", "step-order"]);
+    check_found(Plant::Program(Bug::WaivedApproval), Profile::Workflows, 1, &["approved", "step-order"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_join_that_misses_an_earlier_failure_is_found() {
-    check_found(Plant::Defect(Defect::ShallowJoin), Profile::Workflows, 1, &["step-order"]);
+    check_found(Plant::Program(Bug::ShallowJoin), Profile::Workflows, 1, &["step-order"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn an_allowed_failure_that_fails_its_run_is_found() {
-    check_found(Plant::Defect(Defect::CountedAllowedFailure), Profile::Workflows, 1, &["run-status"]);
+    check_found(Plant::Program(Bug::CountedAllowedFailure), Profile::Workflows, 1, &["run-status"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn an_excluded_combination_that_runs_is_found() {
-    check_found(Plant::Defect(Defect::IgnoredExclusion), Profile::Workflows, 1, &["step-order"]);
+    check_found(Plant::Program(Bug::IgnoredExclusion), Profile::Workflows, 1, &["step-order"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn shards_that_succeed_with_different_lists_are_found() {
-    check_found(Plant::Defect(Defect::UncomparedShards), Profile::Workflows, 1, &["shards-agree"]);
-    check_found(Plant::Defect(Defect::ForgottenSplit), Profile::Workflows, 1, &["shards-agree"]);
+    check_found(Plant::Program(Bug::UncomparedShards), Profile::Workflows, 1, &["shards-agree"]);
+    check_found(Plant::Program(Bug::ForgottenSplit), Profile::Workflows, 1, &["shards-agree"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn an_incident_of_a_restarting_node_is_found() {
-    check_found(Plant::Defect(Defect::EarlyNodeIncident), Profile::Notifications, 1, &["dead-node"]);
+    check_found(Plant::Program(Bug::EarlyNodeIncident), Profile::Notifications, 1, &["dead-node"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_cause_that_a_recovery_hides_is_found() {
-    check_found(Plant::Defect(Defect::ForgottenCause), Profile::Notifications, 1, &["new-cause"]);
+    check_found(Plant::Program(Bug::ForgottenCause), Profile::Notifications, 1, &["new-cause"]);
 }

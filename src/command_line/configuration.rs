@@ -55,7 +55,7 @@ impl ConfigCommand {
                 let response = client.execute(&request.timeout(KEY_COMMAND_TIMEOUT * 3)).await;
                 let advice = "correct this and reload again; the node keeps its previous configuration";
                 let response = response.map_err(|failure| match failure {
-                    Failure::Refused(problem) if problem.subcode() == Some(Subcode::NoConfigurationFile) => {
+                    Failure::Refused(problem) if problem.subcode == Some(Subcode::NoConfigurationFile) => {
                         Failure::stopped(problem.reason())
                     }
                     other => other.advise_on_conflict(advice),

@@ -44,7 +44,7 @@ use escapement_client::connection::{ConnectionOptions, Format, Output};
 use escapement_client::failure::Failure;
 use escapement_client::format::{Converter, Form};
 use escapement_client::screen::{OutputStyle, Screen, note};
-use escapement_client::selection::{Selection, set_context_option};
+use escapement_client::selection::Selection;
 use escapement_client::zone::Zone;
 use escapement_client::{colour, table, terminal, with_node};
 
@@ -82,9 +82,6 @@ Exit status: 0 success, 1 rejected or failed (the reason is on standard error), 
 pub struct CommandLine {
     #[command(flatten)]
     connection: ConnectionOptions,
-    /// The context to use, or `dev` for the running development node [env: ESCAPEMENT_CONTEXT]
-    #[arg(long, global = true, value_name = "NAME", help_heading = "Common options")]
-    context: Option<String>,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -214,17 +211,14 @@ fn end(outcome: Result<(), Failure>) -> ExitCode {
 }
 
 impl CommandLine {
-    /// Applies `--context`, and rejects a context where it would be ignored or would pick an arbitrary node.
-    fn select_context(&self) -> Result<(), Failure> {
-        if let Some(name) = &self.context {
-            set_context_option(name);
-        }
-
+    /// Rejects a context where it would be ignored or would pick an arbitrary node.
+    fn check_context(&self) -> Result<(), Failure> {
+        let has_context = self.connection.context.is_some();
         let problem = match &self.command {
-            Some(Command::Agent(AgentCommand::Run(_))) if self.context.is_some() => {
+            Some(Command::Agent(AgentCommand::Run(_))) if has_context => {
                 "an agent uses no --context: pass --address or --config"
             }
-            Some(Command::Bench(_)) if self.context.is_some() && self.connection.address.is_none() => {
+            Some(Command::Bench(_)) if has_context && self.connection.address.is_none() => {
                 "`bench` measures one node of a context: name it with --address"
             }
             Some(Command::Config(configuration::ConfigCommand::Reload)) => {
@@ -242,7 +236,7 @@ impl CommandLine {
     }
 
     fn execute(self) -> Result<(), Failure> {
-        self.select_context()?;
+        self.check_context()?;
 
         // These commands write YAML themselves, in a more readable field order.
         let writes_yaml = match &self.command {

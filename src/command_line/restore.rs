@@ -9,7 +9,7 @@ use std::sync::Arc;
 use clap::Args;
 use escapement_audit::ReplayUntil;
 use escapement_audit::backup::{
-    Backup, RestoreError, RestoreExtras, RestoreOptions, RestoreTarget, Restored, restore_with,
+    Backup, RestoreError, RestoreExtras, RestoreOptions, RestoreTarget, Restored, restore,
 };
 use escapement_cli::audit::parse_until;
 use escapement_cli::cluster::download::unusable;
@@ -221,7 +221,7 @@ impl RestoreCommand {
             };
             relocations(peers, &config.cluster, state)
         };
-        let restoring = restore_with(backup, &options, target, extras, inspect, &mut show);
+        let restoring = restore(backup, &options, target, extras, inspect, &mut show);
         match actix_web::rt::System::new().block_on(restoring) {
             Ok(restored) => Ok((restored, rewound)),
             Err(RestoreError::Backup(error)) => Err(unusable(&self.file)(error)),
@@ -298,7 +298,7 @@ fn watermarks_of(state: &Replica) -> Vec<Watermark> {
     let mut all = Vec::new();
     for task in state.tasks().iter().filter(|task| task.rules.has_parameters) {
         let Ok(definition) = task.definition.open_definition() else { continue };
-        let stored = task.activity.extension.watermarks.as_ref().and_then(|it| it.text());
+        let stored = task.activity.carryover.watermarks.as_ref().and_then(|it| it.text());
         let stored: Value = stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         for (name, parameter) in &definition.parameters {
             all.extend(parameter.previous_pointer().map(|pointer| Watermark {

@@ -11,7 +11,7 @@ use escapement_client::screen::Screen;
 use escapement_domain::hook::Verification;
 use escapement_domain::words::Words;
 use escapement_http::tasks_schema;
-use escapement_service::alerts::AnyAlertRule;
+use escapement_service::alerts::AlertRule;
 use escapement_service::notifications::notifiable_events;
 use serde_json::{Value, json};
 
@@ -43,7 +43,7 @@ fn file_schema() -> Result<Value, Failure> {
     let mut definitions = schema["$defs"].take();
     merge(&mut definitions, serde_json::from_str(include_str!("schema.json")).map_err(Failure::stopped)?);
 
-    let figures: Vec<&str> = AnyAlertRule::figures().collect();
+    let figures: Vec<&str> = AlertRule::figures().collect();
     let verifications: Vec<&str> = Verification::WORDS.iter().map(|(word, _)| *word).collect();
     definitions["AlertDefinition"]["properties"]["figure"]["enum"] = figures.into();
     definitions["HookDefinition"]["properties"]["verify"]["enum"] = verifications.into();

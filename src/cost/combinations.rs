@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use escapement_actors::machine::Machine;
 use escapement_cost::{check_steps, step};
-use escapement_documents::tasks::run_values;
+use escapement_documents::tasks::ManualStart;
 use escapement_domain::codec::{Since, VERSION};
 use escapement_domain::command::{Client, Command, NewTask, Origin, Request};
 use escapement_domain::hook::{Hook, HookCredentials, HookRequest, Receipt, Verification};
@@ -137,8 +137,9 @@ impl Combination {
         let payload = Sealed::in_clear(json!(["y".repeat(16_000)]).to_string().into_bytes());
         let values = || {
             let body = json!({ "parameters": { "large": ["y".repeat(LARGE_VALUE_BYTES)] } }).to_string();
-            let values = step(|| run_values(&definition.parameters, json::parse(body.as_bytes()).ok()));
-            Sealed::in_clear(values.expect("valid").expect("given").into_bytes())
+            let values =
+                step(|| ManualStart::single(&definition.parameters, json::parse(body.as_bytes()).ok()));
+            values.expect("valid").jobs.remove(0).parameters.expect("given")
         };
         let request = match self.cause {
             Cause::Event => Request::PublishEvent { name: "push".into(), payload },

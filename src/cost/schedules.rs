@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use chrono_tz::TZ_VARIANTS;
-use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX, CALENDARS_PER_TASK_MAX};
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
@@ -33,14 +32,7 @@ fn search(every: Span, mut calendar: Calendar) {
 fn empty_calendar() -> Calendar {
     let description = String::new();
     let mode = CalendarMode::Exclude;
-    Calendar {
-        description,
-        mode,
-        timezone: None,
-        days: Vec::new(),
-        windows: Vec::new(),
-        extension: CalendarExtension::default(),
-    }
+    Calendar { description, mode, ..Calendar::default() }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use escapement_actors::ports::{Clock as _, DiskMonitor, DiskUse, DiskUseExtension, Space};
+use escapement_actors::ports::{Clock as _, DiskMonitor, DiskUse, OtherDiskUse, Space};
 use escapement_agent::{WORKSPACES, disk_space, disk_usage, paced};
 use escapement_node::clock::SystemClock;
 use escapement_telemetry::Metrics;
@@ -29,7 +29,7 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct DataDisk {
     data: PathBuf,
-    used: Mutex<(DiskUse, DiskUseExtension)>,
+    used: Mutex<(DiskUse, OtherDiskUse)>,
 }
 
 impl DataDisk {
@@ -63,7 +63,7 @@ impl DataDisk {
     /// Walks all files.
     fn measure(&self) {
         let mut used = DiskUse::default();
-        let mut besides = DiskUseExtension::default();
+        let mut besides = OtherDiskUse::default();
         let workspaces = self.data.join(HOST).join(WORKSPACES);
         let outside_host = entries(&self.data).filter(|entry| entry.file_name() != HOST);
         for entry in outside_host.chain(entries(&self.data.join(HOST))) {
@@ -95,7 +95,7 @@ impl DiskMonitor for DataDisk {
         self.used.lock().0
     }
 
-    fn used_besides(&self) -> DiskUseExtension {
+    fn used_besides(&self) -> OtherDiskUse {
         self.used.lock().1
     }
 }
@@ -148,7 +148,7 @@ mod tests {
         }
         disk.measure();
         let DiskUse { raft_log, snapshots, event_log, read_models, output } = disk.used();
-        let DiskUseExtension { workspaces, other } = disk.used_besides();
+        let OtherDiskUse { workspaces, other } = disk.used_besides();
         let found = [raft_log, read_models, snapshots, event_log, output, workspaces, other];
         for (bytes, written) in found.into_iter().zip((1..).map(|kind| kind * 100_000)) {
             assert!((written..written + 50_000).contains(&bytes), "{found:?}");

@@ -12,7 +12,6 @@ use escapement_actors::machine::Machine;
 use escapement_actors::ports::Clock;
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
 
@@ -68,12 +67,7 @@ impl FailureLog {
                 (*task, execution, "timed_out", ended.as_ref(), Some(cause.name()))
             }
             Event::TaskLost { task, execution, .. } => (*task, execution, "lost", None, None),
-            Event::TaskSkipped {
-                task,
-                execution,
-                reason: SkipReason::Extension(SkipReasonExtension::MemoryFull(_)),
-                ..
-            } => {
+            Event::TaskSkipped { task, execution, reason: SkipReason::MemoryFull(_), .. } => {
                 if self.admit(*task) {
                     tracing::warn!(%task, %execution, "occurrence skipped: the memory limit is reached");
                 }

@@ -57,7 +57,7 @@ impl JwksFetcher {
         changed: OnKeysChanged,
     ) -> Result<Keys, reqwest::Error> {
         // A crypto provider that is already installed works just as well.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        escapement_security::install_tls_provider();
         let client =
             with_keepalive(Client::builder()).redirect(redirect::Policy::none()).timeout(FETCH_TIMEOUT);
         let client = client.build()?;
@@ -165,7 +165,7 @@ mod tests {
     fn token(id: char) -> String {
         let header = Header { kid: Some(id.into()), ..Header::default() };
         let claims = json!({ "sub": "ada", "tenant": "acme", "roles": [], "exp": NOW.0 / 1_000 + 60 });
-        let key = EncodingKey::from_secret(secret(id).as_bytes());
+        let key = EncodingKey::from_secret(secret(id).as_bytes()).expect("not empty");
         escapement_security::install_jwt_provider();
         jsonwebtoken::encode(&header, &claims, &key).expect("signs")
     }
@@ -231,7 +231,7 @@ mod tests {
         let data = tempfile::tempdir().expect("a directory");
         let response = Arc::new(Mutex::new(key_set("a")));
         let (url, _) = provider(&response);
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        escapement_security::install_tls_provider();
         let client = Client::builder().no_proxy().build().expect("a client");
         let keys = Keys::none();
         let cache = data.path().join(CACHE_FILE);

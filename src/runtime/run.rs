@@ -18,7 +18,7 @@ use escapement_agent::allocator;
 use escapement_agent::service_manager::{notify_ready, notify_restarting, notify_stopping};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::NodeId;
-use escapement_executor::{keep_files_private, take_all_descriptors};
+use escapement_executor::{keep_files_private, raise_open_file_limit};
 use escapement_http::{OnceLink, ServeError, ServeOptions};
 use escapement_node::assembly::{Node, NodeDependencies};
 use escapement_node::clock::{SystemClock, SystemEntropy};
@@ -216,7 +216,7 @@ fn run(plan: StartupPlan, evictions: &[Eviction], demo: Option<Demo>) -> Result<
     evictions.iter().for_each(|eviction| eviction.log(None));
     let zone_data = ZoneSources::of_node(plan.config.zone_data.as_deref());
     adopt_newest_zone_data(&zone_data);
-    take_all_descriptors();
+    raise_open_file_limit();
     modes::restrict_permissions(&plan.node.data, !plan.config.execution.programs.users.is_node());
     let log_runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

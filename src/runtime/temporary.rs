@@ -23,7 +23,7 @@ use escapement_client::failure::{Failure, with_causes};
 use escapement_client::screen::note;
 use escapement_domain::identifier::{ExecutionId, NodeId};
 use escapement_domain::timestamp::Timestamp;
-use escapement_executor::{keep_files_private, remove_tree, take_all_descriptors};
+use escapement_executor::{keep_files_private, raise_open_file_limit, remove_tree};
 use escapement_http::ServeOptions;
 use escapement_node::assembly::{Node, NodeDependencies, NodeEnvironment};
 use escapement_node::clock::{SystemClock, SystemEntropy};
@@ -72,7 +72,7 @@ pub(crate) fn start_temporary(at: Option<Timestamp>) -> Result<TemporaryNode, Fa
 fn start(at: Option<Timestamp>) -> Result<TemporaryNode, RunError> {
     start_logging(LogFormat::Human, "off")?;
     keep_files_private();
-    take_all_descriptors();
+    raise_open_file_limit();
 
     // The name cannot be guessed, and an existing directory is an error.
     let name = format!("escapement-try-{}", &random_secret(&SystemEntropy)[..16]);

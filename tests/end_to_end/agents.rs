@@ -285,14 +285,14 @@ fn scripted_agent(api: &Api) -> impl Fn(Timestamp, Vec<AttemptReport>, Vec<LoanR
     let key = AgentKey { tenant: "acme".into(), name: "web-1".into(), secret: "k".repeat(43) };
     let join = json!({ "token": join_token(api), "name": "web-1", "key_digest": key.digest().to_string() });
     api.anonymous().post("/api/agent/join", &join).expect(200);
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    escapement_security::install_tls_provider();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().expect("a client");
     move |sent_at, attempts, loans| {
         let offers =
             WorkerCapabilities { http: false, builtin: false, programs: Programs::Any, images: Vec::new() };
         let report = AgentReport { slots: 1, offers, facts: Default::default() };
-        let request = SyncRequest { report, attempts, wait: Span::ZERO, loans, sent_at };
+        let request = SyncRequest::new(report, attempts, Span::ZERO, loans, sent_at);
         let post = client.post(format!("http://{}/api/agent/sync", api.address)).bearer_auth(key.expose());
         let post = post.header("Content-Type", "application/octet-stream").body(codec::encode(&request));
         let body = runtime.block_on(async { post.send().await?.bytes().await }).expect("a response");

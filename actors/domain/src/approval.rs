@@ -12,7 +12,6 @@ use crate::execution::binding::Binding;
 use crate::execution::state::Occurrence;
 use crate::json::quoted;
 use crate::record::Hash;
-use crate::workflow::Plan;
 
 /// The executions and files of calls that one step, approval or listing follows, together.
 pub const CALL_TREE_ENTRIES_MAX: usize = 50_000;
@@ -38,7 +37,7 @@ impl StepPath {
     pub fn of(occurrence: Occurrence, binding: Option<&Binding>) -> Self {
         let item = if let Occurrence::Step { item, .. } = occurrence { item } else { None };
         match binding {
-            Some(binding) if item.is_some() || !binding.extension.is_whole_task => {
+            Some(binding) if item.is_some() || !binding.options.is_whole_task => {
                 Self::new(binding.step.clone(), item)
             }
             _ => Self::default(),
@@ -87,34 +86,6 @@ pub struct CoveredArtifact {
     pub sha256: Hash,
 }
 
-/// The artifacts of the last attempt of an execution that counts for a step or for an item of its matrix.
-#[derive(Clone, Copy, Debug)]
-pub struct StepArtifacts<'a> {
-    /// The step's position in the workflow.
-    pub step: u16,
-    /// The index of the item.
-    pub item: Option<u32>,
-    /// The files.
-    pub artifacts: &'a [Artifact],
-}
-
-/// Selects the artifacts of the ancestors of the step at position `approval`, in canonical order. Follows no calls.
-#[must_use]
-pub fn covered_artifacts<'a>(
-    plan: &Plan,
-    approval: u16,
-    steps: impl IntoIterator<Item = StepArtifacts<'a>>,
-) -> Vec<CoveredArtifact> {
-    let Some(approval) = plan.steps.get(usize::from(approval)) else { return Vec::new() };
-    let mut covered = Vec::new();
-    for kept in steps.into_iter().filter(|kept| approval.ancestors.contains(&usize::from(kept.step))) {
-        let path = StepPath::new(Some(plan.steps[usize::from(kept.step)].name.clone()), kept.item);
-        covered.extend(kept.artifacts.iter().map(|artifact| path.cover(artifact)));
-    }
-    covered.sort_unstable();
-    covered
-}
-
 /// SHA-256 of one line of compact JSON, `[step,item,path,sha256]`, for each artifact in canonical order.
 #[must_use]
 pub fn artifacts_digest(artifacts: &[CoveredArtifact]) -> Hash {
@@ -130,11 +101,6 @@ pub fn artifacts_digest(artifacts: &[CoveredArtifact]) -> Hash {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec::Since;
-    use crate::task::action::Action;
-    use crate::task::definition::Definition;
-    use crate::task::trigger::Trigger;
-    use crate::workflow::{Approval, Step, StepWork};
 
     fn covered(step: &str, item: Option<u32>, path: &str) -> CoveredArtifact {
         CoveredArtifact { step: step.into(), item, path: path.into(), sha256: Hash([0xab; 32]) }
@@ -154,24 +120,5 @@ mod tests {
         ];
         assert_eq!(artifacts_digest(&artifacts), Hash::of(lines.as_bytes()));
         assert_eq!(artifacts_digest(&[]), Hash::of(b""));
-    }
-
-    #[test]
-    fn only_the_artifacts_of_ancestors_are_covered() {
-        let step = |name: &str, needs: &[&str]| Step {
-            needs: needs.iter().map(|need| (*need).into()).collect(),
-            ..Step::new(name, StepWork::Approval(Approval::default()))
-        };
-        let steps =
-            vec![step("make", &[]), step("docs", &[]), step("check", &["make"]), step("approve", &["check"])];
-        let plan = Plan::of(&Definition::new("t", Trigger::Manual, Action::Workflow { steps, since: Since }));
-        let artifacts = [Artifact::new("file", 1, Hash([0xab; 32]))];
-        let kept = [(0, None), (1, None), (2, Some(1)), (9, None)].map(|(step, item)| StepArtifacts {
-            step,
-            item,
-            artifacts: &artifacts,
-        });
-        let expected = [covered("check", Some(1), "file"), covered("make", None, "file")];
-        assert_eq!(covered_artifacts(&plan, 3, kept), expected);
     }
 }

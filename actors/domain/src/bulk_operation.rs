@@ -20,7 +20,6 @@ use crate::command::{Reopening, Request};
 use crate::event::Event;
 use crate::execution::filter::ExecutionFilter;
 use crate::execution::state::Status;
-use crate::extension::{EventExtension, RequestExtension};
 use crate::identifier::{CommandId, ExecutionId};
 use crate::response::Rejection;
 use crate::timestamp::Timestamp;
@@ -181,9 +180,6 @@ impl Refusal {
     /// Ignores the names and ids in both, which bounds the number of groups.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Rejected(Rejection::Extension(own)), Self::Rejected(Rejection::Extension(other))) => {
-                discriminant(own) == discriminant(other)
-            }
             (Self::Rejected(own), Self::Rejected(other)) => discriminant(own) == discriminant(other),
             _ => discriminant(self) == discriminant(other),
         }
@@ -243,7 +239,7 @@ pub enum BulkRequest {
 
 impl From<BulkRequest> for Request {
     fn from(request: BulkRequest) -> Self {
-        Self::Extension(RequestExtension::Bulk(Box::new(request), Since))
+        Self::Bulk(Box::new(request), Since)
     }
 }
 
@@ -294,7 +290,7 @@ impl BulkEvent {
     #[must_use]
     pub fn of(event: &Event) -> Option<&Self> {
         match event {
-            Event::Extension(EventExtension::Bulk(event, _)) => Some(event),
+            Event::Bulk(event, _) => Some(event),
             _ => None,
         }
     }

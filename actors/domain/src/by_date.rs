@@ -16,7 +16,6 @@ use crate::counting::RunRole;
 use crate::day::Day;
 use crate::event::Event;
 use crate::execution::state::Occurrence;
-use crate::extension::{EventExtension, RejectionExtension, RequestExtension};
 use crate::footprint::footprint;
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::ledger::{TaskDays, Verdict};
@@ -250,7 +249,7 @@ pub enum DateRequest {
 
 impl From<DateRequest> for Request {
     fn from(request: DateRequest) -> Self {
-        Self::Extension(RequestExtension::Date(Box::new(request), Since))
+        Self::Date(Box::new(request), Since)
     }
 }
 
@@ -307,7 +306,7 @@ impl DateEvent {
 
 impl From<DateEvent> for Event {
     fn from(event: DateEvent) -> Self {
-        Self::Extension(EventExtension::Date(Box::new(event), Since))
+        Self::Date(Box::new(event), Since)
     }
 }
 
@@ -316,7 +315,7 @@ impl Event {
     #[must_use]
     pub fn date_event(&self) -> Option<&DateEvent> {
         match self {
-            Self::Extension(EventExtension::Date(event, _)) => Some(event),
+            Self::Date(event, _) => Some(event),
             _ => None,
         }
     }
@@ -344,6 +343,6 @@ pub enum RerunRejection {
 
 impl From<RerunRejection> for Rejection {
     fn from(rejection: RerunRejection) -> Self {
-        Self::Extension(RejectionExtension::Rerun(rejection, Since))
+        Self::Rerun(rejection, Since)
     }
 }

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::alert::AlertEvent;
 use crate::codec::Since;
 use crate::event::{Event, PauseCause, PlacementEvent};
-use crate::extension::EventExtension;
 use crate::grant::Grant;
 use crate::hook::{Hook, HookCredentials, HookEvent};
 use crate::identifier::TaskId;
@@ -223,7 +222,7 @@ impl Subject {
             Event::Security(
                 SecurityEvent::SecretPut { name, .. } | SecurityEvent::SecretDeleted { name, .. },
             ) => (Self::Secret(name.clone()), None),
-            Event::Extension(EventExtension::Exemption(change, task, _)) => {
+            Event::Exemption { change, task, .. } => {
                 (Self::Exemption(*task, change.target().clone(), Since), change.exemption().map(Into::into))
             }
             _ => return None,
@@ -239,9 +238,7 @@ impl Subject {
             _ if record.header.actor.is_empty() => None,
             Event::TaskPaused { task, cause: PauseCause::Requested, .. }
             | Event::TaskResumed { task, .. } => Some(Self::Task(*task)),
-            Event::Extension(EventExtension::PoolMembers(pool, ..)) => {
-                Some(Self::Limit(ConcurrencyLimit::Pool(pool.clone())))
-            }
+            Event::PoolMembers { pool, .. } => Some(Self::Limit(ConcurrencyLimit::Pool(pool.clone()))),
             Event::Change(event, _) => match &**event {
                 ChangeEvent::Replaced(subject, _) => Some(subject.clone()),
                 ChangeEvent::Restored(task, _) => Some(Self::Task(*task)),

@@ -19,6 +19,7 @@
 //! make it diverge from the nodes that understand it.
 
 mod decoder;
+mod later_variants;
 mod since;
 
 use std::io::{self, Read, Write};

@@ -22,6 +22,7 @@ pub use self::reopening::{ExecutionSelection, RecalledRun, RecalledSkip, Recalle
 pub use self::results::{AttemptOutcome, AttemptResult, LeaseEnd, Report};
 
 use crate::alert::AlertRequest;
+use crate::bulk_operation::BulkRequest;
 use crate::capability::Capability;
 use crate::codec::{self, CodecError, Since};
 use crate::configuration::NodeSettings;
@@ -31,13 +32,16 @@ use crate::execution::waits::Wait;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
 use crate::legal_hold::LegalHoldRequest;
 use crate::limits::COMMAND_BYTES_MAX;
+use crate::memory::MemoryRequest;
 use crate::notification::NotificationRequest;
 use crate::replica::placement::ConcurrencyLimit;
 use crate::schedule::calendar::Calendar;
 use crate::security::SecurityRequest;
+use crate::start::StartRequest;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::task::state::PauseTerms;
+use crate::test_exemption::ExemptionChange;
 use crate::timestamp::{Span, Stamp, Timestamp};
 
 /// One proposal.
@@ -81,6 +85,7 @@ pub enum Origin {
 
 /// The operation that a command requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Request {
     /// Creates tasks independently: a rejected one does not affect the others.
     CreateTasks(Vec<NewTask>),
@@ -458,8 +463,98 @@ pub enum Request {
     RecordTests(Box<crate::test_history::TestRecordPart>, Since<23>),
     /// Records why these executions, and the others in their lines, are queued.
     NoteWaits(Vec<ExecutionId>, Since<23>),
-    /// A variant that was added after release 0.3.0.
-    Extension(crate::extension::RequestExtension),
+    /// A request about memory limits.
+    Memory(MemoryRequest, Since<24>),
+    /// A request about starts.
+    Start(Box<StartRequest>, Since<24>),
+    /// Drains an agent, with an end or a reason.
+    DrainAgent {
+        /// The agent's name.
+        name: Arc<str>,
+        /// The end and the reason.
+        terms: PauseTerms,
+        /// The format version that added this variant.
+        since: Since<24>,
+    },
+    /// Undrains the agents whose drains end at or before this time.
+    EndDrains(Timestamp, Since<24>),
+    /// Returns an attempt that has not started.
+    HandBack {
+        /// The execution.
+        execution: ExecutionId,
+        /// The attempt's fencing token.
+        token: u64,
+        /// Why the worker returns it.
+        reason: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<24>,
+    },
+    /// A request about a bulk operation.
+    Bulk(Box<BulkRequest>, Since<24>),
+    /// Changes an exemption of a task's tests.
+    Exemption {
+        /// The change.
+        change: Box<ExemptionChange>,
+        /// The task.
+        task: TaskId,
+        /// The format version that added this variant.
+        since: Since<24>,
+    },
+    /// Closes an occurrence. The proposer has checked its verdict.
+    Resolve {
+        /// The task.
+        task: TaskId,
+        /// The scheduled time.
+        at: Timestamp,
+        /// Why it is closed.
+        reason: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// Gives a task to another owner.
+    ChangeOwner {
+        /// The task.
+        task: TaskId,
+        /// The new owner.
+        owner: Arc<str>,
+        /// The version that the task must still have.
+        version: u32,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// A request about dates.
+    Date(Box<crate::by_date::DateRequest>, Since<25>),
+    /// Gives a task's waiting jobs its definition.
+    Redefine {
+        /// The task.
+        task: TaskId,
+        /// The version that the task must still have.
+        version: u32,
+        /// The jobs.
+        jobs: Vec<ExecutionId>,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// Creates a pool, or sets its capacity and its members.
+    PutPool {
+        /// The pool's name.
+        name: Arc<str>,
+        /// Its capacity.
+        capacity: u32,
+        /// Its members.
+        members: Vec<Arc<str>>,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// Lets an open run go on without a step that waits. An ended run skips a step in its retry.
+    SkipStep {
+        /// The run.
+        run: ExecutionId,
+        /// The step, and why it is skipped.
+        skip: Box<crate::workflow::StepSkip>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
 }
 
 /// An override of one future occurrence.

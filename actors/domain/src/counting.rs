@@ -14,13 +14,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::day::Day;
-use crate::execution::binding::Binding;
+use crate::execution::binding::{Binding, StartOptions};
 use crate::execution::state::{Execution, Occurrence};
-use crate::extension::BindingExtension;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::json::Json;
 use crate::ledger::{Entry, Outcome, Resolution, Verdict};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::task::definition::Definition;
 use crate::task::parameters::{Parameter, by_name};
 use crate::task::rules::{Rules, Timing};
@@ -87,9 +86,9 @@ impl RunRole {
     /// The role that a binding records.
     #[must_use]
     pub fn of(binding: Option<&Binding>) -> Self {
-        let options = BindingExtension::of(binding);
+        let options = StartOptions::of(binding);
         let kind = binding.map_or(RunKind::Regular, |binding| binding.kind);
-        let BindingExtension { dates, is_again, is_dated_step, predecessor, .. } = *options;
+        let StartOptions { dates, is_again, is_dated_step, predecessor, .. } = *options;
         Self { kind, dates, is_again, is_dated_step, predecessor }
     }
 
@@ -105,7 +104,7 @@ impl RunRole {
         }
         let binding = Arc::make_mut(binding.get_or_insert_default());
         binding.kind = self.kind;
-        binding.extension.change(|options| {
+        binding.options.change(|options| {
             options.dates = self.dates;
             options.is_again = self.is_again;
             options.is_dated_step = self.is_dated_step;
@@ -116,7 +115,7 @@ impl RunRole {
     /// Whether the run counts for watermarks, incidents and the trend of tests.
     #[must_use]
     pub fn is_regular(self) -> bool {
-        self.kind != RunKind::Extra || Defect::CountedExtraRun.is_planted()
+        self.kind != RunKind::Extra || Bug::CountedExtraRun.is_planted()
     }
 
     /// Whether a run that began with this occurrence counts for verdicts, joins by date and waits.
@@ -168,7 +167,7 @@ impl Definition {
     #[must_use]
     pub fn regular_values(&self) -> Vec<Values> {
         let schedules = self.triggers().filter(|(part, _)| part.has_schedule());
-        let mut all = Vec::from_iter(schedules.map(|(_, extension)| by_name(extension.parameters.as_ref())));
+        let mut all = Vec::from_iter(schedules.map(|(_, options)| by_name(options.parameters.as_ref())));
         if all.is_empty() {
             all.push(Values::new());
         }

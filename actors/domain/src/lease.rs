@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::Execution;
-use crate::extension::EventExtension;
 use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::record::Hash;
@@ -47,7 +46,7 @@ impl LeaseEvent {
     }
 
     pub(crate) fn about(self, open: &Execution) -> Event {
-        Event::Extension(EventExtension::Lease(Box::new(self), open.task, open.id, Since))
+        Event::Lease { event: Box::new(self), task: open.task, execution: open.id, since: Since }
     }
 }
 
@@ -56,9 +55,7 @@ impl Event {
     #[must_use]
     pub fn lease_event(&self) -> Option<(&LeaseEvent, TaskId, ExecutionId)> {
         match self {
-            Self::Extension(EventExtension::Lease(event, task, execution, _)) => {
-                Some((event, *task, *execution))
-            }
+            Self::Lease { event, task, execution, .. } => Some((event, *task, *execution)),
             _ => None,
         }
     }

@@ -28,8 +28,6 @@
 //! | `sparse_box` | `SparseBox`, which stores rarely used fields in the size of a pointer. There can be millions of tasks, and `tests/memory.rs` checks the size of each |
 //! | `footprint/` | the memory that each stored type counts for, and the maps that add it up by tenant |
 //! | `spelling` | suggestions for misspelled names |
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod activity;
 pub mod agent;
@@ -51,7 +49,6 @@ pub mod deadline;
 pub mod event;
 pub mod execution;
 pub mod expression;
-pub mod extension;
 mod footprint;
 pub mod grant;
 pub mod hook;

@@ -1,10 +1,10 @@
 //! Bugs that can be injected to prove that the simulation detects them.
 //!
-//! They require the feature `planted`, which release builds do not enable; without it, [`has`] is `false` at
-//! compile time. With it, a bug is active on the thread that called `plant`, which the product itself never
-//! calls.
+//! They require the feature `planted`, which release builds do not enable; without it, [`Bug::is_planted`] is
+//! `false` at compile time. With it, a bug is active on the thread that called `Bug::plant`, which the product
+//! itself never calls.
 
-/// A bug. This enum was released as exhaustive, so a new one is a [`Defect`].
+/// A bug in the product code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// An occurrence that was settled before fires again when it is proposed again.
@@ -123,11 +123,6 @@ pub enum Bug {
     UndetectedDeadlock,
     /// The test results of an attempt that is not retried are not recorded.
     UnrecordedTestResults,
-}
-
-/// A bug that was added after release 0.3.0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Defect {
     /// An execution that has ended stays in its tenant's memory account.
     LeakedAccount,
     /// A tenant at its memory limit accepts new work.
@@ -258,46 +253,24 @@ pub enum Defect {
     ForgottenRequesters,
 }
 
-impl Defect {
-    /// Activates a defect for this thread, or clears it.
+impl Bug {
+    /// Activates a bug for this thread, or clears it.
     #[cfg(feature = "planted")]
-    pub fn plant(defect: Option<Self>) {
-        PLANTED_DEFECT.set(defect);
+    pub fn plant(bug: Option<Self>) {
+        PLANTED.set(bug);
     }
 
     /// Whether it is active: never, in a build without the feature.
     #[must_use]
     pub fn is_planted(self) -> bool {
-        #[cfg(feature = "planted")]
-        if PLANTED_DEFECT.get() == Some(self) {
-            return true;
+        cfg_select! {
+            feature = "planted" => PLANTED.get() == Some(self),
+            _ => false,
         }
-        false
     }
 }
 
 #[cfg(feature = "planted")]
 std::thread_local! {
-    static PLANTED_DEFECT: std::cell::Cell<Option<Defect>> = const { std::cell::Cell::new(None) };
     static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
-}
-
-/// Activates a bug for this thread, or clears it.
-#[cfg(feature = "planted")]
-pub fn plant(bug: Option<Bug>) {
-    PLANTED.set(bug);
-}
-
-/// Whether a bug is active.
-#[cfg(feature = "planted")]
-#[must_use]
-pub fn has(bug: Bug) -> bool {
-    PLANTED.get() == Some(bug)
-}
-
-/// Whether a bug is active: never, in a build without the feature.
-#[cfg(not(feature = "planted"))]
-#[must_use]
-pub const fn has(_: Bug) -> bool {
-    false
 }

@@ -8,6 +8,8 @@ use crate::codec::{self, CodecError, Since};
 use crate::command::{Changed, ExecutionSelection};
 use crate::execution::state::Status;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
+use crate::memory::MemoryPressure;
+use crate::start::{StartRejection, StartedJob};
 use crate::timestamp::Timestamp;
 
 /// The response to one command.
@@ -37,6 +39,7 @@ impl CommandResponse {
 
 /// The result of an accepted command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Accepted {
     /// The command was applied and returns no data.
     Done,
@@ -127,13 +130,16 @@ pub enum Accepted {
     Changed(Box<Changed>),
     /// Timers were set.
     Timers(crate::timer::TimerResponse, Since<21>),
-    /// A variant that was added after release 0.3.0.
-    Extension(crate::extension::AcceptedExtension),
+    /// The executions of a [`StartRequest::Run`](crate::start::StartRequest::Run), in its order.
+    Started(Vec<StartedJob>, Since<24>),
+    /// The bulk operation that has started.
+    BulkOperation(CommandId, Since<24>),
 }
 
 /// Why a command was not applied. A rejection is a committed response: repeating the command returns it
 /// again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(remote = "Self")]
 pub enum Rejection {
     /// There is no such task for this tenant.
     #[error("there is no such task")]
@@ -478,9 +484,59 @@ pub enum Rejection {
         /// The format version that added this variant.
         since: Since<23>,
     },
-    /// A variant that was added after release 0.3.0.
-    #[error(transparent)]
-    Extension(crate::extension::RejectionExtension),
+    /// A memory limit is reached. The request may be repeated with the same idempotency key.
+    #[error(
+        "{0} of memory; new work is accepted again when other work has ended (`escapement quota memory`)"
+    )]
+    MemoryFull(MemoryPressure, Since<24>),
+    /// A start was rejected.
+    #[error("{0}")]
+    Start(Box<StartRejection>, Since<24>),
+    /// The tenant has no such bulk operation.
+    #[error("there is no such bulk operation; only the latest ones are kept")]
+    NoSuchBulkOperation(Since<24>),
+    /// A rerun was rejected.
+    #[error("{0}")]
+    Rerun(crate::by_date::RerunRejection, Since<25>),
+    /// A job has a value of this parameter, which its task no longer declares.
+    #[error(
+        "the job has a value for `{0}`, which its task no longer declares; retry it with `--unset {0}`, and pass the \
+         value under its new name with `--param`"
+    )]
+    LostValue(Arc<str>, Since<25>),
+    /// A pool's capacity would exceed the number of its members.
+    #[error("the capacity of the pool `{pool}` cannot exceed the number of its members, which is {members}")]
+    TooFewMembers {
+        /// The pool's name.
+        pool: Arc<str>,
+        /// The number of its members.
+        members: u32,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// A name belongs to another task of the tenant.
+    #[error("the name `{name}` belongs to task {holder}: choose another name, or rename or delete that task")]
+    NameTaken {
+        /// The name.
+        name: Arc<str>,
+        /// The task that has it.
+        holder: TaskId,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// A step cannot be skipped.
+    #[error("cannot skip step `{step}`: {refusal}")]
+    Unskippable {
+        /// The step's name.
+        step: Arc<str>,
+        /// Why not.
+        refusal: crate::workflow::SkipRefusal,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// The caller was disabled, revoked or suspended while its request was under way.
+    #[error("`{0}` has lost access in the meantime")]
+    LostAccess(Arc<str>, Since<26>),
 }
 
 fn join_ids(tasks: &[TaskId], between: &str) -> String {

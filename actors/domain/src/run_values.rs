@@ -209,20 +209,15 @@ impl RunValues {
             business_dates: None,
             lent_days: None,
             has_references: definition.has_run_references(),
-            task_name: definition.extension.offsets.as_ref().map(|_| definition.name.unscoped().to_owned()),
+            task_name: definition.offsets.as_ref().map(|_| definition.name.unscoped().to_owned()),
             members: Members::new(),
             shard: None,
             workspace: None,
         }
     }
 
-    /// Gives the order of a loan the values that its occurrences share.
-    pub fn prepare_loan(order: &mut Order, definition: &Definition, site: &str) {
-        Self::of_task(definition, site).add_to_order(order);
-    }
-
-    /// As [`RunValues::prepare_loan`], with the business days around the end of the loan.
-    pub fn prepare_dated_loan(
+    /// Gives the order of a loan the values that its occurrences share, and the business days around its end.
+    pub fn prepare_loan(
         order: &mut Order,
         definition: &Definition,
         site: &str,
@@ -291,11 +286,8 @@ impl RunValues {
     /// Sets the variables of a program or a container, and the run of its workspace.
     pub fn add_variables(&self, action: &mut Action) {
         if self.workspace.is_some() {
-            action.change_extension(|extension| {
-                extension
-                    .workspace
-                    .iter_mut()
-                    .for_each(|workspace| workspace.run.clone_from(&self.workspace));
+            action.change_setup(|setup| {
+                setup.workspace.iter_mut().for_each(|workspace| workspace.run.clone_from(&self.workspace));
             });
         }
         if let Some(env) = action.env_mut() {

@@ -15,7 +15,6 @@ use crate::grant::Grant;
 use crate::identifier::TenantId;
 use crate::record::Hash;
 use crate::session::EndedSession;
-use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::timestamp::{Span, Timestamp};
 
@@ -451,14 +450,6 @@ impl KeyLimits {
     #[must_use]
     pub fn selects_tasks(&self) -> bool {
         !self.labels.is_empty() || !self.host_labels.is_empty()
-    }
-
-    /// Whether the key can access tasks with these rules. Their hosts must be checked too, in the definition.
-    #[must_use]
-    pub fn allows_task(&self, rules: &Rules) -> bool {
-        let has =
-            |label: &Arc<str>| rules.claims.as_ref().is_some_and(|claims| claims.labels.contains(label));
-        !self.restricts_resources() || self.selects_tasks() && self.labels.iter().all(has)
     }
 
     /// Whether the key can access a queue.

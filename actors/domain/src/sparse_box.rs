@@ -23,6 +23,20 @@ pub trait Sparse: Default + 'static {
     fn is_none(&self) -> bool;
 }
 
+/// Implements [`Sparse`] for a struct whose empty value has these fields.
+macro_rules! sparse {
+    ($($type:ident $fields:tt)*) => {$(
+        impl $crate::sparse_box::Sparse for $type {
+            const NONE: &'static Self = &Self $fields;
+
+            fn is_none(&self) -> bool {
+                self == Self::NONE
+            }
+        }
+    )*};
+}
+pub(crate) use sparse;
+
 impl<K: 'static, V: 'static> Sparse for BTreeMap<K, V> {
     const NONE: &'static Self = &Self::new();
 

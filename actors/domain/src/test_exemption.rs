@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::command::Request;
-use crate::extension::RequestExtension;
 use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::timestamp::Timestamp;
@@ -138,7 +137,7 @@ impl ExemptionChange {
     /// The request that applies it to a task.
     #[must_use]
     pub fn request(self, task: TaskId) -> Request {
-        Request::Extension(RequestExtension::Exemption(Box::new(self), task, Since))
+        Request::Exemption { change: Box::new(self), task, since: Since }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::borrowed::Borrowed;
-use escapement_domain::agent::protocol::{HostRequest, HostResponse, Order};
+use escapement_domain::agent::protocol::{Order, SyncRequest, SyncResponse};
 use escapement_domain::codec;
 use escapement_domain::command::Command;
 use escapement_domain::event::Event;
@@ -13,4 +13,4 @@ use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::split::SplitState;
 
 escapement_pins::pin!("log": Command, Event, CommandResponse, RecordHeader, Definition, ShardStep, SplitState,
-    HostRequest, HostResponse, Order, AgentEnd, Borrowed);
+    SyncRequest, SyncResponse, Order, AgentEnd, Borrowed);

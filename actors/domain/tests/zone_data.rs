@@ -5,7 +5,6 @@
 use std::borrow::Cow;
 
 use chrono_tz::Tz;
-use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 use escapement_domain::schedule::{
@@ -37,12 +36,9 @@ fn the_most_recently_adopted_data_applies_everywhere() {
     // Compiled once, and evaluated with the data that is current at each call.
     let schedule = Schedule::compile(&berlin, TaskId(1), at("2026-07-01T00:00:00Z")).expect("a schedule");
     let calendar = Calendar {
-        description: String::new(),
         mode: CalendarMode::Exclude,
-        timezone: None,
-        days: Vec::new(),
         windows: vec!["08:00-10:00".parse().expect("a window")],
-        extension: CalendarExtension::default(),
+        ..Calendar::default()
     };
     let nine = |offset: &str| at(&format!("2026-07-01T09:00:00{offset}"));
     let check = |offset: &str| {

@@ -19,7 +19,7 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -228,7 +228,7 @@ impl Loans {
     }
 
     fn is_copy(&self) -> bool {
-        self.ledger.is_copy() && !planted::has(Bug::TrustedLedgerCopy)
+        self.ledger.is_copy() && !Bug::TrustedLedgerCopy.is_planted()
     }
 
     /// Decides each lent occurrence when it is due. Never returns.
@@ -285,7 +285,7 @@ impl Loans {
             if !is_decided {
                 break;
             }
-            if !planted::has(Bug::UnjournaledLentStart) {
+            if !Bug::UnjournaledLentStart.is_planted() {
                 self.store(task, &changed)?;
             }
             *entry = changed;

@@ -96,10 +96,8 @@ pub async fn run(dependencies: AgentDependencies, stop: CancellationToken) -> Re
     // Without slots, the agent gets no work that another host could start at once.
     let report = AgentReport { slots: 0, ..dependencies.report.borrow().clone() };
     let request = session.farewell(report);
-    if !matches!(
-        tokio::time::timeout(FAREWELL_TIMEOUT, dependencies.cluster.exchange(request)).await,
-        Ok(Ok(_))
-    ) {
+    if !matches!(tokio::time::timeout(FAREWELL_TIMEOUT, dependencies.cluster.sync(request)).await, Ok(Ok(_)))
+    {
         tracing::debug!("the cluster was not told that the agent stops");
     }
     Ok(())
@@ -114,11 +112,11 @@ async fn serve(dependencies: &AgentDependencies, session: &mut Session, loans: &
     loop {
         let report = reports.borrow_and_update().clone();
         let request = session.request(report);
-        let (sent, timeout) = (supervisors.now(), session.timeout_of(&request.sync));
-        let is_held = request.sync.wait.0 > 0;
+        let (sent, timeout) = (supervisors.now(), session.timeout_of(&request));
+        let is_held = request.wait.0 > 0;
         let response = tokio::select! {
             biased;
-            response = tokio::time::timeout(timeout, dependencies.cluster.exchange(request)) => response,
+            response = tokio::time::timeout(timeout, dependencies.cluster.sync(request)) => response,
             () = news(session, supervisors, loans), if is_held => continue,
             Ok(()) = reports.changed(), if is_held => continue,
         };
@@ -126,7 +124,7 @@ async fn serve(dependencies: &AgentDependencies, session: &mut Session, loans: &
         let error = match response {
             Ok(Ok(response)) => {
                 if delay.take().is_some() {
-                    tracing::info!(node = %response.sync.node, "connected to the cluster again");
+                    tracing::info!(node = %response.node, "connected to the cluster again");
                 }
                 match session.admit(response.admission.as_ref(), sent) {
                     Standing::Refused(other) => {

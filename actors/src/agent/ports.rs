@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use escapement_domain::agent::AgentEnd;
 use escapement_domain::agent::protocol::{
-    AttemptId, Chunk, EncodedOrder, HostRequest, HostResponse, Position, SyncRequest, SyncResponse,
+    AttemptId, Chunk, EncodedOrder, Position, SyncRequest, SyncResponse,
 };
 use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
@@ -19,14 +19,6 @@ pub trait Cluster: Send + Sync + 'static {
     /// # Errors
     /// [`SyncError`], which says whether to try again.
     fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>>;
-    /// As [`Cluster::sync`], with the parts about the instance. The default is for a cluster that does not know them.
-    ///
-    /// # Errors
-    /// As [`Cluster::sync`].
-    fn exchange(&self, request: HostRequest) -> BoxFuture<'static, Result<HostResponse, SyncError>> {
-        let response = self.sync(request.sync);
-        Box::pin(async move { response.await.map(HostResponse::from) })
-    }
 }
 
 /// Why a request got no response.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use escapement_domain::agent::instance::{KILL_TIMEOUT, Standing};
 use escapement_domain::agent::protocol::{
-    Admission, Assignment, AttemptId, AttemptReport, EncodedOrder, HostRequest, HostResponse, LoanReport,
-    Position, SyncRequest, UPLOAD_BYTES_MAX, WAIT_MAX,
+    Admission, Assignment, AttemptId, AttemptReport, EncodedOrder, LoanReport, Position, SyncRequest,
+    SyncResponse, UPLOAD_BYTES_MAX, WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentReport};
 use escapement_domain::codec::Since;
@@ -16,7 +16,7 @@ use escapement_domain::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::instance::{CHECK_INTERVAL, OwnInstance};
@@ -130,11 +130,11 @@ impl Session {
             })
     }
 
-    pub(super) fn request(&mut self, report: AgentReport) -> HostRequest {
+    pub(super) fn request(&mut self, report: AgentReport) -> SyncRequest {
         let mut instance = self.instance.report();
         self.loans.add_starts(&mut instance);
         self.sent_waits = self.new_waits();
-        let mut request = HostRequest::from(self.sync_request(report));
+        let mut request = self.report_journal(report);
         request.waits.clone_from(&self.sent_waits);
         request.instance = Some(instance);
         request.accepts = self.offers.iter().filter(|(_, it)| it.is_accepting).map(|(id, _)| *id).collect();
@@ -149,15 +149,16 @@ impl Session {
     }
 
     /// The last request, which hands back the attempts that have not started.
-    pub(super) fn farewell(&mut self, report: AgentReport) -> HostRequest {
+    pub(super) fn farewell(&mut self, report: AgentReport) -> SyncRequest {
         self.declined.extend(std::mem::take(&mut self.offers).into_keys().map(|id| (id, not_started(id))));
         let mut request = self.request(report);
-        request.sync.wait = Span::ZERO;
+        request.wait = Span::ZERO;
         request.instance.iter_mut().for_each(|instance| instance.is_stopping = true);
         request
     }
 
-    fn sync_request(&mut self, report: AgentReport) -> SyncRequest {
+    /// A request with the attempts and the loans, and nothing about the instance.
+    fn report_journal(&mut self, report: AgentReport) -> SyncRequest {
         let (mut room, mut ends) = (UPLOAD_BYTES_MAX, 0);
         let mut is_urgent = self.is_urgent || !self.declined.is_empty() || self.loans.has_news();
         is_urgent |= !self.sent_waits.is_empty();
@@ -169,7 +170,7 @@ impl Session {
             let id = local.id;
             local.end.take_if(|_| unreported.contains(&id));
             let is_lent =
-                self.known.get(&id).is_none_or(|known| known.is_lent) || planted::has(Bug::StarvedLoanReport);
+                self.known.get(&id).is_none_or(|known| known.is_lent) || Bug::StarvedLoanReport.is_planted();
             outcomes_max = outcomes_max.saturating_sub(usize::from(local.end.is_some() && is_lent));
             let from = self.known.get(&id).map(|known| known.stored).unwrap_or_default();
             is_urgent |= local.end.is_some() || self.has_upload(&local);
@@ -183,7 +184,7 @@ impl Session {
                         self.unreadable.insert(id, from);
                     }
                 }
-                if planted::has(Bug::SkippedChunk) && from.chunks > 0 && output.len() > 1 {
+                if Bug::SkippedChunk.is_planted() && from.chunks > 0 && output.len() > 1 {
                     output[0] = output[1].clone();
                 }
                 let text: usize = output.iter().map(|chunk| chunk.text.len() + size_of::<u128>()).sum();
@@ -203,13 +204,7 @@ impl Session {
         let interval = if self.instance.is_blocked() { CHECK_INTERVAL } else { Duration::MAX };
         let interval = u64::try_from(self.heartbeat_interval().min(interval).as_millis()).unwrap_or(u64::MAX);
         let wait = if is_urgent { Span::ZERO } else { Span(interval) };
-        SyncRequest {
-            report,
-            attempts,
-            wait,
-            loans: self.loan_reports(outcomes_max),
-            sent_at: self.loans.wall_time(),
-        }
+        SyncRequest::new(report, attempts, wait, self.loan_reports(outcomes_max), self.loans.wall_time())
     }
 
     /// A loan is returned only after its results, or the cluster would skip the next occurrence as an overlap.
@@ -240,8 +235,8 @@ impl Session {
 
     /// Applies the response to a request that was sent at `sent`. Returns `false` if an attempt could not be started
     /// yet, so that the node would respond again at once.
-    pub(super) fn apply(&mut self, response: HostResponse, sent: Duration) -> bool {
-        let HostResponse { sync: response, admission, .. } = response;
+    pub(super) fn apply(&mut self, response: SyncResponse, sent: Duration) -> bool {
+        let admission = response.admission;
         self.is_urgent = false;
         let has_cluster_time = admission.as_ref().is_some_and(|admission| admission.now.is_some());
         let stored = self.loans.apply(response.loans, &response.attempts, has_cluster_time);
@@ -322,7 +317,7 @@ impl Session {
     ) -> bool {
         let Assignment { id, is_bound, is_cancelled, is_lent, exclusive_task, order, .. } = assignment;
         let lost_after = Duration::from(assignment.lost_after);
-        let deadline = sent + lost_after * if planted::has(Bug::LateKill) { 10 } else { 1 };
+        let deadline = sent + lost_after * if Bug::LateKill.is_planted() { 10 } else { 1 };
         if journal.contains(&id) {
             if !is_bound {
                 self.supervisors.extend(id, deadline);

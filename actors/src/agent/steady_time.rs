@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use escapement_domain::agent::loan::CLOCK_ERROR_MAX;
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 use escapement_domain::timestamp::Timestamp;
 
 /// A smaller change of the wall clock is an adjustment, in ms.
@@ -42,7 +42,7 @@ impl SteadyTime {
         let offset = wall.0 - millis(monotonic);
         let known = self.jump.filter(|jump| jump.offset.abs_diff(offset) < JUMP_MS_MIN);
         let has_lasted = known.and_then(|jump| jump.followed_at).is_some_and(|at| monotonic >= at);
-        if self.offset.abs_diff(offset) < JUMP_MS_MIN || has_lasted || planted::has(Bug::FollowedClockJump) {
+        if self.offset.abs_diff(offset) < JUMP_MS_MIN || has_lasted || Bug::FollowedClockJump.is_planted() {
             *self = Self::new(wall, monotonic);
         } else if known.is_none() {
             tracing::warn!(

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 
 /// Maximum renewals remembered while the state lags behind them. Forgetting one can only delay a start.
 const PENDING_RENEWALS_MAX: usize = 16;
@@ -49,17 +49,17 @@ impl Lease {
     /// Whether attempts may be started.
     pub(super) fn may_start(&self, now: Duration) -> bool {
         let until = self.start_until.map(|until| until.saturating_sub(self.margin));
-        until.is_some_and(|until| now < until || planted::has(Bug::IgnoredLease))
+        until.is_some_and(|until| now < until || Bug::IgnoredLease.is_planted())
     }
 
     /// Whether attempts may run.
     pub(super) fn is_fresh(&self, now: Duration) -> bool {
-        self.safe_until().is_some_and(|until| now < until || planted::has(Bug::IgnoredLease))
+        self.safe_until().is_some_and(|until| now < until || Bug::IgnoredLease.is_planted())
     }
 
     /// Whether a lease existed and is now within its margin or expired.
     pub(super) fn has_lapsed(&self, now: Duration) -> bool {
-        self.safe_until().is_some_and(|until| now >= until && !planted::has(Bug::IgnoredLease))
+        self.safe_until().is_some_and(|until| now >= until && !Bug::IgnoredLease.is_planted())
     }
 
     /// The time at which all running attempts must be killed.

@@ -167,7 +167,7 @@ fn joined(proof: &[u8], mut bodies: &[u8]) -> Option<Vec<u8>> {
     let (digests, mut headers) = rest.split_at_checked(digests)?;
     let mut previous = Hash(*previous);
     let mut block = block::begin(previous);
-    for digest in digests.chunks_exact(32 + HASH_PREFIX_BYTES) {
+    for digest in digests.as_chunks::<{ 32 + HASH_PREFIX_BYTES }>().0 {
         let (digest, hash_prefix) = digest.split_first_chunk::<32>()?;
         let header_bytes = take(&mut headers, 4)?.first_chunk().map(|length| u32::from_be_bytes(*length))?;
         let body_bytes = take(&mut headers, 4)?.first_chunk().map(|length| u32::from_be_bytes(*length))?;
@@ -187,7 +187,7 @@ fn expanded(hashes: &[u8], mut deltas: DeltaReader<'_>) -> Option<Expanded> {
     let mut header = Vec::new();
     let mut body = Vec::new();
     let mut is_intact = true;
-    for hash_prefix in hash_prefixes.chunks_exact(HASH_PREFIX_BYTES) {
+    for hash_prefix in hash_prefixes.as_chunks::<HASH_PREFIX_BYTES>().0 {
         deltas.take(&mut header, &mut body)?;
         previous = link_encoded(version_of(&body), block::hashed_part(&header), digest_of(&body), previous);
         is_intact &= previous.0.starts_with(hash_prefix);

@@ -10,7 +10,7 @@
 use std::io;
 
 use escapement_domain::identifier::TenantId;
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 
 use crate::ports::{Cipher, Files};
 
@@ -43,8 +43,8 @@ pub(crate) struct FrameHeader {
 /// Builds the encryption context, which binds a payload to its frame.
 fn context(numbers: [u64; 3]) -> [u8; NUMBERS_BYTES] {
     let mut context = [0; NUMBERS_BYTES];
-    for (place, number) in context.chunks_exact_mut(8).zip(numbers) {
-        place.copy_from_slice(&number.to_be_bytes());
+    for (place, number) in context.as_chunks_mut().0.iter_mut().zip(numbers) {
+        *place = number.to_be_bytes();
     }
     context
 }
@@ -85,9 +85,9 @@ pub(crate) fn put(
     let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
     let (fields, sum) = head.split_at_mut(HEADER_BYTES - 4);
     for (place, number) in
-        fields[1 + NUMBERS_BYTES..].chunks_exact_mut(4).zip([length, crc32c::crc32c(payload)])
+        fields[1 + NUMBERS_BYTES..].as_chunks_mut().0.iter_mut().zip([length, crc32c::crc32c(payload)])
     {
-        place.copy_from_slice(&number.to_be_bytes());
+        *place = number.to_be_bytes();
     }
     sum.copy_from_slice(&crc32c::crc32c(fields).to_be_bytes());
     Ok(())
@@ -153,7 +153,7 @@ pub(crate) fn read_raw(files: &dyn Files, file: &str, frame: &FrameHeader) -> io
 fn stored(files: &dyn Files, file: &str, frame: &FrameHeader) -> io::Result<Vec<u8>> {
     let payload = files.read(file, frame.at + HEADER_BYTES as u64, frame.length as usize)?;
     let is_whole = payload.len() == frame.length as usize && crc32c::crc32c(&payload) == frame.sum;
-    if is_whole || planted::has(Bug::UncheckedChecksum) {
+    if is_whole || Bug::UncheckedChecksum.is_planted() {
         Ok(payload)
     } else {
         Err(damaged(file, frame.first, frame.at))

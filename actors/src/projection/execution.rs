@@ -16,7 +16,6 @@ use escapement_domain::execution::error_line::LineDigest;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{Holder, Occurrence, Status};
 use escapement_domain::execution::usage::Usage;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::record::{Record, RecordHeader};
 use escapement_domain::task::name::StoredError;
@@ -410,8 +409,7 @@ impl ExecutionRow {
         let is_recorded =
             binding.is_some_and(|it| it.lent.is_none()) && !self.id.is_step() && !header.actor.is_empty();
         // The scheduler starts the tasks of a rerun.
-        let of_rerun =
-            binding.filter(|it| it.extension.is_again).and_then(|it| it.requesters.first().cloned());
+        let of_rerun = binding.filter(|it| it.options.is_again).and_then(|it| it.requesters.first().cloned());
         self.requested_by = is_recorded.then(|| header.actor.clone()).or(of_rerun);
     }
 
@@ -428,13 +426,13 @@ impl ExecutionRow {
                 self.start(*attempt, AttemptWorker::of(holder), holder.token(sequence + token_offset), at);
             }
             Event::Workflow(event, _) => self.evolve_workflow(event),
-            Event::Extension(EventExtension::Lease(event, ..)) => self.evolve_lease(event),
-            Event::Extension(EventExtension::Start(event, _)) => self.evolve_start(event, &record.header),
-            Event::Extension(EventExtension::ExecutionRedefined(_, _, version, binding, _)) => {
+            Event::Lease { event, .. } => self.evolve_lease(event),
+            Event::Start(event, _) => self.evolve_start(event, &record.header),
+            Event::ExecutionRedefined { version, binding, .. } => {
                 self.redefine(*version, binding.as_deref());
             }
-            Event::Extension(EventExtension::StepSkipped(_, _, skip, _)) => self.note_skip(skip, record),
-            Event::Extension(EventExtension::MembersAssigned(_, _, members, _)) => self.assign(members),
+            Event::StepSkipped { skip, .. } => self.note_skip(skip, record),
+            Event::MembersAssigned { members, .. } => self.assign(members),
             Event::Agent(AgentEvent::Acceptance { is_overdue: false, .. }, _) => self.correct_start(Some(at)),
             Event::Agent(event, _) => {
                 if let Some(attempt) = self.running() {
@@ -629,15 +627,4 @@ fn outcome_of(ended: &AttemptEnded) -> Outcome {
         Some(_) => Outcome::Failed,
         None => Outcome::Cancelled,
     }
-}
-
-#[cfg(test)]
-mod pins {
-    use super::*;
-    use crate::projection::aggregates::ExecutionAggregates;
-    use crate::projection::execution_summary::TaskEntry;
-    use crate::projection::models::Checkpoint;
-    use crate::projection::statistics::Statistics;
-
-    escapement_pins::pin!("read_models": ExecutionRow, Statistics, ExecutionAggregates, TaskEntry, Checkpoint);
 }

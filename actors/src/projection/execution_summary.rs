@@ -195,3 +195,13 @@ fn each(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+    use crate::projection::aggregates::ExecutionAggregates;
+    use crate::projection::models::Checkpoint;
+    use crate::projection::statistics::Statistics;
+
+    escapement_pins::pin!("read_models": ExecutionRow, Statistics, ExecutionAggregates, TaskEntry, Checkpoint);
+}

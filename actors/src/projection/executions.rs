@@ -18,7 +18,6 @@ use std::sync::Arc;
 use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
@@ -96,7 +95,7 @@ impl Entry {
     fn evolve(&mut self, record: &Record) {
         // The record that created it no longer has all of its parameters.
         if matches!(record.event.start_event(), Some(StartEvent::PreviousRead(..)))
-            || matches!(record.event, Event::Extension(EventExtension::ExecutionRedefined(..)))
+            || matches!(record.event, Event::ExecutionRedefined { .. })
         {
             self.parameters_record = None;
         }

@@ -123,7 +123,7 @@ impl Projections {
                 page.records.extend(Some(record?).filter(|record| Mark::of(record).contains(mark)));
             }
             let rest = if is_newest_first { range.start..sequences.start } else { sequences.end..range.end };
-            page.rest = Some(rest).filter(|_| found.len() >= PAGE_STRIDES);
+            page.rest = (found.len() >= PAGE_STRIDES).then_some(rest);
             if is_newest_first {
                 page.records[first..].reverse();
             }

@@ -15,7 +15,7 @@ use actix::prelude::*;
 use bytes::Bytes;
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TenantId;
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 use escapement_domain::record::{ChainHead, Record};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -310,7 +310,7 @@ impl Runner {
         let (log, mut records) = core.log.flush();
         let models = core.models.write().flush_into(flush, &mut batch);
         core.models.write().ledgers.flush_into(flush, &mut batch);
-        if planted::has(Bug::LostBlocks) && *core.synced.borrow() < *core.wanted.borrow() {
+        if Bug::LostBlocks.is_planted() && *core.synced.borrow() < *core.wanted.borrow() {
             records = None;
         }
         if batch.is_empty() && output.is_none() && records.is_none() {

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_domain::counting::RunRole;
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::{Binding, StartOptions};
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::extension::BindingExtension;
 use escapement_domain::lease::LeaseEvent;
 use escapement_domain::record::RecordHeader;
 use escapement_domain::replica::pool_members::Members;
@@ -18,8 +17,8 @@ use super::execution::ExecutionRow;
 impl ExecutionRow {
     /// The options with which it was started. Unlike the state, the row keeps a delay that has passed.
     #[must_use]
-    pub fn options(&self) -> &BindingExtension {
-        BindingExtension::of(self.binding.as_deref())
+    pub fn options(&self) -> &StartOptions {
+        StartOptions::of(self.binding.as_deref())
     }
 
     /// The role that its start has recorded. A step has that of its run, and not of its own.
@@ -56,7 +55,7 @@ impl ExecutionRow {
     /// Who started or last retried it, if that is recorded, and all whose starts share it by its key.
     #[must_use]
     pub fn requesters(&self) -> BTreeSet<&str> {
-        let keyed = self.binding.iter().filter(|binding| binding.extension.key.is_some());
+        let keyed = self.binding.iter().filter(|binding| binding.options.key.is_some());
         keyed.flat_map(|binding| &binding.requesters).chain(&self.requested_by).map(|name| &**name).collect()
     }
 
@@ -71,10 +70,10 @@ impl ExecutionRow {
                 let binding = self.binding_mut();
                 binding.parameters.clone_from(&read.parameters);
                 binding.title.clone_from(&read.title);
-                binding.extension.change(|options| options.awaits_watermarks = false);
+                binding.options.change(|options| options.awaits_watermarks = false);
             }
             StartEvent::Overridden(_, _, reason) => {
-                self.binding_mut().extension.change(|options| options.override_reason = Some(reason.clone()));
+                self.binding_mut().options.change(|options| options.override_reason = Some(reason.clone()));
             }
             _ => {}
         }
@@ -82,7 +81,7 @@ impl ExecutionRow {
 
     pub(super) fn assign(&mut self, members: &Arc<Members>) {
         let members = (!members.is_empty()).then(|| members.clone());
-        self.binding_mut().extension.change(|options| options.members = members);
+        self.binding_mut().options.change(|options| options.members = members);
     }
 
     /// Takes what another version of its task has changed. The row keeps its own record of the start.
@@ -93,10 +92,10 @@ impl ExecutionRow {
         own.parameters.clone_from(&new.parameters);
         own.title.clone_from(&new.title);
         own.requesters.clone_from(&new.requesters);
-        own.extension.change(|options| {
-            options.is_exclusive = new.extension.is_exclusive;
-            options.awaits_watermarks = new.extension.awaits_watermarks;
-            options.moves_watermarks = new.extension.moves_watermarks;
+        own.options.change(|options| {
+            options.is_exclusive = new.options.is_exclusive;
+            options.awaits_watermarks = new.options.awaits_watermarks;
+            options.moves_watermarks = new.options.moves_watermarks;
         });
     }
 
@@ -122,7 +121,7 @@ impl ExecutionRow {
         let delay = self.options().delay.map(|delay| delay.min(header.at.since(self.scheduled_at)));
         self.bind(binding, header);
         if delay.is_some() {
-            self.binding_mut().extension.change(|options| options.delay = delay);
+            self.binding_mut().options.change(|options| options.delay = delay);
         }
     }
 

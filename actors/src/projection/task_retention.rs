@@ -70,7 +70,7 @@ impl Projections {
         }
         let Some(definition) = self.last_definition(tenant, task)? else { return Ok(None) };
         // An artifact can be found only through its execution.
-        let for_artifacts = definition.extension.keep_artifacts.filter(|keep| *keep > default);
+        let for_artifacts = definition.keep_artifacts.filter(|keep| *keep > default);
         Ok(definition.keep_executions.or(for_artifacts))
     }
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_domain::command::{Client, Origin, Request};
-use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::CommandId;
 use escapement_domain::limits::CREATES_PER_COMMAND_MAX;
 use escapement_domain::response::Rejection;
@@ -41,9 +40,7 @@ pub(super) async fn execute(
             Ok(CommandResponse { index, outcome: Ok(Accepted::Leased(Vec::new())) })
         }
         Intent::Shared(
-            request @ (Request::PutCalendar { .. }
-            | Request::RetryRun(_)
-            | Request::Extension(RequestExtension::Start(..))),
+            request @ (Request::PutCalendar { .. } | Request::RetryRun(_) | Request::Start(..)),
         ) => Box::pin(propose_and_plan(&proposer, client, request)).await,
         Intent::Shared(request) => propose_once(&proposer, client, request).await,
         Intent::CreateTask(_) | Intent::UpdateTask { .. } | Intent::Backfill { .. } | Intent::OfTask(..) => {

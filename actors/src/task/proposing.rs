@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use escapement_domain::command::{Client, Command, Origin, Request, TaskChange};
-use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{COMMAND_BYTES_MAX, FIRES_PER_COMMAND_MAX};
 use escapement_domain::replica::Replica;
@@ -184,7 +183,7 @@ pub(super) fn is_manual_start(request: &Request) -> bool {
 /// Whether a request adds data or work. Requests that end, pause or remove work are accepted even on a full
 /// disk.
 fn adds_work(request: &Request) -> bool {
-    if let Request::Extension(RequestExtension::Bulk(request, _)) = request {
+    if let Request::Bulk(request, _) = request {
         return request.adds_work();
     }
     if let Request::Shard(request, _) = request {

@@ -95,7 +95,6 @@ impl CalendarChecks {
 mod tests {
     use escapement_domain::codec::{Since, VERSION};
     use escapement_domain::command::{Client, Origin};
-    use escapement_domain::extension::CalendarExtension;
     use escapement_domain::identifier::CommandId;
     use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 
@@ -111,17 +110,9 @@ mod tests {
             .apply(Origin::Scheduler, Request::AdoptFormat { version: VERSION, since: Since })
             .expect("adopted");
 
-        let mut extension = CalendarExtension::default();
-        extension.is_enforced = true;
         let days = vec!["2029-12-24".parse().expect("a day")];
-        let calendar = Calendar {
-            description: String::new(),
-            mode: CalendarMode::Exclude,
-            timezone: None,
-            days,
-            windows: Vec::new(),
-            extension,
-        };
+        let calendar =
+            Calendar { mode: CalendarMode::Exclude, days, is_enforced: true, ..Calendar::default() };
         let client = Client {
             command: CommandId(1),
             issued_at: start,

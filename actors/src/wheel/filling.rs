@@ -7,7 +7,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::identifier::NodeId;
 use escapement_domain::notification::NotificationRequest;
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::placement::Condition;
 use escapement_domain::task::state::Task;
@@ -74,7 +74,7 @@ pub(super) async fn fill(
     let mut pauses = Pauses::default();
     let mut expiries = Expiries::default();
     // Occurrences that became due without a leader are added like all others.
-    let wanted = |task: &&Task| !planted::has(Bug::WheelFromNow) || task.next.is_none_or(|next| next >= now);
+    let wanted = |task: &&Task| !Bug::WheelFromNow.is_planted() || task.next.is_none_or(|next| next >= now);
     for chunks in tasks.chunks().chunks(FILL_BATCH) {
         for task in chunks.iter().flat_map(|chunk| chunk.0.iter().flatten()).filter(wanted) {
             timers.arm_task(task);

@@ -12,7 +12,6 @@ use escapement_domain::agent::loan::LoanEvent;
 use escapement_domain::event::{CorrectionEvent, Event};
 use escapement_domain::execution::state::Execution;
 use escapement_domain::execution::waits::Wait;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::monitor::MonitorEvent;
 use escapement_domain::replica::Replica;
@@ -252,8 +251,8 @@ pub(super) fn waits_of(event: &Event, replica: &Replica) -> Option<(ExecutionId,
         }
         Event::TaskScheduled { execution, .. }
         | Event::TaskReopened { execution, .. }
-        | Event::Extension(EventExtension::ExecutionRedefined(_, execution, ..)) => Some((*execution, true)),
-        Event::Extension(_) if let Some(StartEvent::DelayEnded(_, execution)) = event.start_event() => {
+        | Event::ExecutionRedefined { execution, .. } => Some((*execution, true)),
+        Event::Start(event, _) if let StartEvent::DelayEnded(_, execution) = &**event => {
             Some((*execution, true))
         }
         Event::TaskReleased { execution, .. } if execution.is_step() => Some((*execution, false)),

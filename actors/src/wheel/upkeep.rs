@@ -10,7 +10,6 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::event::Event;
-use escapement_domain::extension::{EventExtension, RequestExtension};
 use escapement_domain::limits::{
     ATTENDANCES_PER_COMMAND_MAX, CLOCK_AHEAD_MAX, COMMAND_WINDOW, IDEMPOTENCY_WINDOW, STAGE_LIFETIME,
     WINDOW_TICK,
@@ -91,7 +90,7 @@ impl Upkeep {
             self.incidents.on_record(record);
             self.waits.on_record(record);
             self.queues.on_record(record, replica);
-            if let Event::Extension(EventExtension::DrainTerms(_, terms, _)) = &record.event
+            if let Event::DrainTerms { terms, .. } = &record.event
                 && let Some(until) = terms.until
             {
                 self.drain_end = Some(self.drain_end.unwrap_or(until).min(until));
@@ -147,7 +146,7 @@ impl Upkeep {
             // The drain may have been ended or extended since.
             self.drain_end = replica.agents().next_drain_end();
             if self.drain_end.is_some_and(|end| end <= now) {
-                return Some(Request::Extension(RequestExtension::EndDrains(now, Since)));
+                return Some(Request::EndDrains(now, Since));
             }
         }
         let timers = replica.expired_monitor_timers(now);

@@ -13,7 +13,7 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::limits::LEASE_ENDS_PER_COMMAND_MAX;
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 use escapement_domain::replica::Replica;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::timestamp::Span;
@@ -300,7 +300,7 @@ async fn renew(
     // The read index proves that no other node has led since the renewal was sent. There is no need to wait
     // for the state to catch up, which is slow after a burst: workers lost in this term are in the table, and
     // those lost earlier have been in the state since the term began.
-    let applied = match planted::has(Bug::DeposedLeader) {
+    let applied = match Bug::DeposedLeader.is_planted() {
         true => dependencies.machine.applied(),
         false => dependencies.log.read_index().await?,
     };

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_domain::identifier::NodeId;
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 use escapement_domain::timestamp::{LogTime, Stamp, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -182,7 +182,7 @@ impl ClockWatch {
         let together = monotonic.saturating_sub(before) < READING_MAX;
         let baseline = if together { readings.baseline.replace(own) } else { None };
         let jump = baseline.map_or(0, |before| own.saturating_sub(before));
-        let jumped = jump.abs() > TOLERANCE_MS && !planted::has(Bug::WildClock);
+        let jumped = jump.abs() > TOLERANCE_MS && !Bug::WildClock.is_planted();
         if jumped {
             readings.others.clear();
         }
@@ -209,7 +209,7 @@ impl ClockWatch {
             changed
         });
         let ahead_ms = if together { voter_offsets.ahead(majority) } else { 0 };
-        ClockCheck { now, agreed: agreeing >= majority || planted::has(Bug::WildClock), ahead_ms }
+        ClockCheck { now, agreed: agreeing >= majority || Bug::WildClock.is_planted(), ahead_ms }
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use escapement_actors::intent::{Intent, SubmitError};
 use escapement_domain::command::{Change, Command, NewTask, Origin, Request};
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::response::Accepted;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
@@ -36,14 +35,8 @@ fn instants(cluster: &TestCluster) -> Vec<(Timestamp, Timestamp)> {
 fn forbidden_occurrences_are_skipped_until_the_calendar_changes() {
     play(async {
         let cluster = TestCluster::new(1, &[]);
-        let always = |mode| Calendar {
-            description: String::new(),
-            mode,
-            timezone: None,
-            days: vec!["01-01/12-31".parse().expect("days")],
-            windows: Vec::new(),
-            extension: CalendarExtension::default(),
-        };
+        let always =
+            |mode| Calendar { mode, days: vec!["01-01/12-31".parse().expect("days")], ..Calendar::default() };
         let put =
             |mode| Intent::Shared(Request::PutCalendar { name: "always".into(), calendar: always(mode) });
         execute(&cluster, put(CalendarMode::Exclude)).await;

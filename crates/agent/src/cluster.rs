@@ -14,9 +14,7 @@ use escapement_client::failure::{Failure, with_causes};
 use escapement_client::members::{KnownMembers, MEMBERS_HEADER};
 use escapement_client::problem::{self, Subcode};
 use escapement_domain::agent::AgentEnd;
-use escapement_domain::agent::protocol::{
-    HostRequest, HostResponse, MESSAGE_BYTES_MAX, SyncRequest, SyncResponse,
-};
+use escapement_domain::agent::protocol::{MESSAGE_BYTES_MAX, SyncRequest, SyncResponse};
 use escapement_domain::codec;
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::agent_credentials::AgentKey;
@@ -67,7 +65,14 @@ pub enum RequestError {
     Unavailable(String),
     /// A node refused the request. Do not repeat it.
     #[error("{reason}")]
-    Refused { status: StatusCode, subcode: Option<Subcode>, reason: String },
+    Refused {
+        /// The status of the response.
+        status: StatusCode,
+        /// The subcode of the error.
+        subcode: Option<Subcode>,
+        /// The node's explanation.
+        reason: String,
+    },
 }
 
 impl RequestError {
@@ -95,7 +100,7 @@ impl Nodes {
     /// `addresses` must not be empty.
     pub(crate) fn new(addresses: Vec<Url>, ca_file: Option<&Path>, data: &Path) -> Result<Self, Failure> {
         // This fails only if a provider is already installed, which then stays.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        escapement_security::install_tls_provider();
         let builder = Client::builder()
             .tcp_keepalive(PROBE_INTERVAL)
             .tcp_keepalive_interval(PROBE_INTERVAL)
@@ -240,7 +245,7 @@ impl Nodes {
                     Ok(Problem { title, detail, code }) => {
                         let reason = if detail.is_empty() { title } else { format!("{title}: {detail}") };
                         let text = String::from_utf8_lossy(&body);
-                        let subcode = problem::Problem::read_with_subcode(status.as_u16(), &text).subcode();
+                        let subcode = problem::Problem::read(status.as_u16(), &text).subcode;
                         match RequestError::of(status.as_u16(), subcode, reason) {
                             // Only a cluster that had the agent can revoke it.
                             refused @ RequestError::Refused { .. } if code != "unknown_agent" => {
@@ -307,7 +312,7 @@ impl HttpCluster {
     }
 
     /// Sends a request in the newest form that the node of this turn reads.
-    async fn post_readable(&self, request: &HostRequest, turn: usize) -> Result<Response, RequestError> {
+    async fn post_readable(&self, request: &SyncRequest, turn: usize) -> Result<Response, RequestError> {
         if self.nodes.older_node.load(Ordering::Relaxed) != turn {
             match self.post(codec::encode(request)).await {
                 Err(RequestError::Refused { subcode: Some(Subcode::UnknownFormat), .. }) => {
@@ -316,7 +321,9 @@ impl HttpCluster {
                 sent => return sent,
             }
         }
-        let mut older = request.sync.clone();
+
+        let SyncRequest { report, attempts, wait, loans, sent_at, .. } = request.clone();
+        let mut older = SyncRequest::new(report, attempts, wait, loans, sent_at);
         for (end, _) in older.attempts.iter_mut().filter_map(|attempt| attempt.end.as_mut()) {
             if let AgentEnd::Finished(result) = end {
                 result.artifacts.retain(|artifact| artifact.link.is_none());
@@ -325,7 +332,7 @@ impl HttpCluster {
         self.post(codec::encode(&older)).await
     }
 
-    async fn send(&self, request: &HostRequest, turn: usize) -> Result<HostResponse, SyncError> {
+    async fn send(&self, request: &SyncRequest, turn: usize) -> Result<SyncResponse, SyncError> {
         let response = self.post_readable(request, turn).await.map_err(|error| match error {
             RequestError::Refused { status: StatusCode::UNAUTHORIZED, reason, .. } => {
                 SyncError::Rejected(reason)
@@ -340,25 +347,19 @@ impl HttpCluster {
 
 impl Cluster for HttpCluster {
     fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
-        let response = self.exchange(request.into());
-        Box::pin(async move { Ok(response.await?.sync) })
-    }
-
-    fn exchange(&self, request: HostRequest) -> BoxFuture<'static, Result<HostResponse, SyncError>> {
         let this = self.clone();
         Box::pin(async move {
-            let at = Some(SystemClock.monotonic() + Duration::from(request.sync.wait) + OVERDUE);
+            let at = Some(SystemClock.monotonic() + Duration::from(request.wait) + OVERDUE);
             let turn = this.nodes.turn();
             let mut guard = FailOverGuard { nodes: &this.nodes, turn, at };
             // An upload can fill a slow link, so that a probe would time out.
-            let uploads =
-                request.sync.attempts.iter().any(|it| !it.output.is_empty() || !it.artifacts.is_empty());
+            let uploads = request.attempts.iter().any(|it| !it.output.is_empty() || !it.artifacts.is_empty());
             let response = tokio::select! {
                 biased;
                 response = this.send(&request, turn) => response,
                 error = this.nodes.until_frozen(), if !uploads => Err(error),
             };
-            if response.as_ref().is_ok_and(|response| !response.sync.attempts.is_empty()) {
+            if response.as_ref().is_ok_and(|response| !response.attempts.is_empty()) {
                 *this.nodes.busy_until.lock() = SystemClock.monotonic() + BUSY_PERIOD;
             }
             guard.at = response.is_err().then_some(Duration::ZERO);

@@ -2,8 +2,6 @@
 //! Kubernetes Jobs of its attempts. A node that is a host uses the same supervisors, and every node uses `allocator` and `service_manager`.
 //!
 //! Does not contain: when an attempt starts, is extended or is killed, which [`escapement_actors::agent`] decides.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod allocator;
 mod cluster;

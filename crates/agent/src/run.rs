@@ -14,7 +14,7 @@ use escapement_domain::agent::AgentReport;
 use escapement_domain::identifier::NodeId;
 use escapement_executor::{
     Callbacks, EgressRule, HttpExecutor, LauncherCommand, ProcessExecutor, keep_files_private,
-    take_all_descriptors,
+    raise_open_file_limit,
 };
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_telemetry::{LogFormat, start_logging};
@@ -74,7 +74,7 @@ pub fn run_on_thread(address: SocketAddr, name: &str, data: PathBuf, join: Optio
 /// Without a `source`, SIGHUP is left to the node whose process this is.
 fn run_configured(config: AgentConfig, source: Option<ConfigSource>) -> Result<(), Failure> {
     let _lock = lock(&config.data, !config.users.is_empty())?;
-    take_all_descriptors();
+    raise_open_file_limit();
     let runtime = escapement_client::runtime()?;
     let outcome = runtime.block_on(serve(config, source));
     // A name lookup may still hang.

@@ -9,11 +9,15 @@ use serde::{Deserialize, Serialize};
 /// The rules of a host. A supervisor keeps those that it was started with. A proxy's URL may contain a password.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct HostSettings {
+    /// How many attempts it runs at once.
     pub slots: u32,
+    /// Whether it makes HTTP calls.
     pub http: bool,
+    /// Which programs it runs, and how.
     pub programs: ProcessRules,
     /// The ranges that calls may reach in addition to public addresses.
     pub egress: Vec<String>,
+    /// How its HTTP calls reach their targets.
     pub route: Route,
 }
 

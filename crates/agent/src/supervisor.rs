@@ -179,7 +179,7 @@ async fn run(
         Err(failure) => return Ok(refused(briefing.id, spool, failure)),
     };
     let (started_at, result_bytes_max) = (SystemClock.now(), order.result_bytes_max);
-    if order.action.extension().reboots {
+    if order.action.setup().reboots {
         if let Err(error) = reboot::expect(&stored.files, started_at) {
             let failure = AttemptFailure::new(format!("cannot record the host's boot id: {error}"));
             return Ok(refused(briefing.id, spool, failure));

@@ -17,9 +17,7 @@ use std::time::{Duration, SystemTime};
 use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::Clock as _;
-use escapement_domain::agent::protocol::{
-    HostRequest, HostResponse, SyncRequest, SyncResponse, WORKSPACES_MAX,
-};
+use escapement_domain::agent::protocol::{SyncRequest, SyncResponse, WORKSPACES_MAX};
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_executor::{WORKSPACES_FACT, remove_tree, run_of_workspace};
 use escapement_node::clock::SystemClock;
@@ -85,24 +83,16 @@ impl SweepingCluster {
 }
 
 impl Cluster for SweepingCluster {
-    fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
-        self.cluster.sync(request)
-    }
-
-    fn exchange(&self, mut request: HostRequest) -> BoxFuture<'static, Result<HostResponse, SyncError>> {
+    fn sync(&self, mut request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
         let sweeper = self.sweeper.clone();
         let remover = self.remover();
         let asked_at = file_time();
         let listed = sweeper.list(asked_at);
         request.workspaces = listed.iter().map(|entry| entry.run).collect();
         // Nodes of every release store and show facts.
-        request
-            .sync
-            .report
-            .facts
-            .extend(sweeper.size.lock().clone().map(|size| (WORKSPACES_FACT.into(), size)));
+        request.report.facts.extend(sweeper.size.lock().clone().map(|size| (WORKSPACES_FACT.into(), size)));
 
-        let response = self.cluster.exchange(request);
+        let response = self.cluster.sync(request);
         Box::pin(async move {
             let response = response.await?;
             sweeper.settle(listed, &response.ended_runs, asked_at);

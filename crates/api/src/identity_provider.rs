@@ -87,7 +87,9 @@ struct Tokens {
 /// An error that the provider reports (RFC 6749, 4.1.2.1 and 5.2).
 #[derive(Deserialize)]
 pub struct ErrorResponse {
+    /// The code of OAuth.
     pub error: String,
+    /// The provider's explanation.
     pub error_description: Option<String>,
 }
 
@@ -149,7 +151,7 @@ impl IdentityProvider {
     /// The HTTP client cannot be built.
     pub fn new(open_id: OpenId, secret: Option<String>) -> Result<Self, reqwest::Error> {
         // A crypto provider that is already installed works just as well.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        escapement_security::install_tls_provider();
         let client =
             with_keepalive(Client::builder()).redirect(redirect::Policy::none()).timeout(RESPONSE_TIMEOUT);
         let scope = OpenId::DEFAULT_SCOPES.join(" ");

@@ -6,8 +6,6 @@
 //!
 //! Invariants: every route declares its access in `routes`; an error is a problem (RFC 9457) that shows no
 //! internals. Does not contain: rules, pages, or any behaviour that a simulated client would miss.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod access;
 mod cursor;

@@ -2,30 +2,19 @@
 //!
 //! Defaults are described in prose, because client generators treat a field with a `default` as required.
 
-mod legacy_fields;
 pub(crate) mod parameters;
 mod permissions;
+mod released_clients;
+mod shared_fields;
 mod tasks_schema;
 mod workflow_steps;
 
-use escapement_documents::tasks::RunRequestExtension;
-use escapement_responses::agents::AgentExtension;
-use escapement_responses::alerts::AlertExtension;
-use escapement_responses::cluster::DiskExtension;
-use escapement_responses::execution_extension::ExecutionExtension;
-use escapement_responses::holds::{CalendarState, TaskHold};
-use escapement_responses::limits::gate::PoolExtension;
-use escapement_responses::limits::queue::{QueueExtension, QueueTraffic, QueueWorker};
-use escapement_responses::workflows::run::RunExtension;
-use escapement_service::executions::corrections::RetryCorrection;
-use escapement_service::tasks::holds::PauseEffect;
-use serde_json::{Value, json};
 pub use tasks_schema::tasks_schema;
 use utoipa::openapi::path::{Operation, Paths};
 use utoipa::openapi::schema::Discriminator;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{Content, Ref, RefOr, Response, Schema};
-use utoipa::{Modify, OpenApi, PartialSchema as _};
+use utoipa::{Modify, OpenApi};
 
 use super::problem::{PROBLEM_JSON, ProblemBody};
 use super::router::Address;
@@ -35,7 +24,7 @@ use super::routes::OPERATIONS;
 #[derive(OpenApi)]
 #[openapi(
     info(title = "Escapement", description = "A scheduler that fires every task exactly once, on a Raft-replicated event log. Trailing slashes are optional; /api/v1/… is the same as /api/…."),
-    components(schemas(ProblemBody<'static>, CalendarState, PauseEffect, QueueTraffic, QueueWorker, TaskHold)),
+    components(schemas(ProblemBody<'static>)),
     security(("token" = [])),
     tags(
         (name = "agents", description = "Hosts outside the cluster that run tasks, and their join tokens."),
@@ -64,97 +53,11 @@ struct Document;
 pub(crate) fn served() -> String {
     // The annotations consist of strings and numbers, which always serialise.
     let mut document = serde_json::to_value(Document::openapi()).unwrap_or_default();
-    legacy_fields::add_to(&mut document["components"]["schemas"]);
-    add_hold_fields(&mut document["components"]["schemas"]);
-    workflow_steps::forbid_nesting(&mut document["components"]["schemas"]);
-    add_released_names(&mut document["components"]["schemas"]);
-    add_extensions(&mut document["components"]["schemas"]);
+    let schemas = &mut document["components"]["schemas"];
+    shared_fields::add_to(schemas);
+    released_clients::add_to(schemas);
+    workflow_steps::forbid_nesting(schemas);
     document.to_string()
-}
-
-/// Adds the optional fields that are declared apart from their object, because its released Rust type cannot grow.
-fn add_extensions(schemas: &mut Value) {
-    for (object, extension) in [
-        ("/Agent", AgentExtension::schema()),
-        ("/List_Agent/properties/items/items", AgentExtension::schema()),
-        ("/AlertDefinition", AlertExtension::schema()),
-        ("/Alert", AlertExtension::schema()),
-        ("/List_Alert/properties/items/items", AlertExtension::schema()),
-        ("/Disk", DiskExtension::schema()),
-        ("/PoolCapacity", PoolExtension::schema()),
-        ("/Queue", QueueExtension::schema()),
-        ("/List_Queue/properties/items/items", QueueExtension::schema()),
-        ("/RunRequest", RunRequestExtension::schema()),
-        ("/Run", RunExtension::schema()),
-        ("/RunRetry", RetryCorrection::schema()),
-        ("/ExecutionRetry", RetryCorrection::schema()),
-        ("/Execution", ExecutionExtension::schema()),
-        ("/List_Execution/properties/items/items", ExecutionExtension::schema()),
-    ] {
-        if let Some(Value::Object(fields)) = schemas.pointer_mut(&format!("{object}/properties"))
-            && let Value::Object(later) = json!(extension)["properties"].take()
-        {
-            fields.extend(later);
-        }
-    }
-
-    for name in ["headers", "explicit_parameters"] {
-        let field = schemas["LeasedJob"]["properties"][name].clone();
-        for object in ["/Leased", "/List_Leased/properties/items/items"] {
-            if let Some(fields) = schemas.pointer_mut(&format!("{object}/allOf/1/properties")) {
-                fields[name] = field.clone();
-            }
-        }
-    }
-
-    let mut values = schemas["RunRequest"]["properties"]["parameters"].clone();
-    values["description"] =
-        "Values for the task's parameters. They take precedence over those of the schedules.".into();
-    schemas["BackfillRange"]["properties"]["parameters"] = values;
-}
-
-/// Adds the fields of [`escapement_responses::holds`].
-fn add_hold_fields(schemas: &mut Value) {
-    let field = |name, description| json!({ "$ref": format!("#/components/schemas/{name}"), "description": description });
-    let task = &mut schemas["Task"]["properties"];
-    task["hold"] = field("TaskHold", "Present while the task is held, or frozen by an enforced calendar.");
-    task["pause_effect"] = field("PauseEffect", "Present in the response to a pause.");
-    task["verdict"] = json!({
-        "type": "string",
-        "description": "`failed` or `missing`, if the task has such an occurrence among the open problems. Only reads have it, and not while the ledger is catching up.",
-    });
-    task["cannot_run"] = json!({
-        "type": "string",
-        "description": "Why the task cannot run although it is active, such as a disabled owner. Nothing starts at `next_fire_at` then. Only reads have it.",
-    });
-
-    for approval in ["Approval", "ApprovalDecision"] {
-        schemas[approval]["properties"]["hold"] =
-            field("TaskHold", "Present if the run would wait for it after the approval. Lists omit it.");
-    }
-
-    for place in ["/Calendar", "/List_Calendar/properties/items/items"] {
-        let Some(calendar) = schemas.pointer_mut(&format!("{place}/allOf/1/properties")) else { continue };
-        calendar["state"] = field("CalendarState", "Present if the calendar is enforced.");
-        calendar["warnings"] = json!({
-            "type": "array", "items": { "type": "string" },
-            "description": "In the response to a put: probable mistakes, and hosts that the change has not reached.",
-        });
-    }
-}
-
-/// Adds the released schemas that no operation refers to, because generated clients export each as a type.
-fn add_released_names(schemas: &mut Value) {
-    schemas["List_AgentInput"] = json!({
-        "type": "object",
-        "description": "`AgentInputs` without its links.",
-        "deprecated": true,
-        "properties": {
-            "items": { "type": "array", "items": schemas["AgentInput"], "description": "The files." },
-            "next_cursor": schemas["AgentInputs"]["properties"]["next_cursor"],
-        },
-        "required": ["items"],
-    });
 }
 
 /// The operations of the route table, with their schemas.
@@ -254,6 +157,8 @@ fn operations(paths: &mut Paths) -> impl Iterator<Item = &mut Operation> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
 
     #[test]

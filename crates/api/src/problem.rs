@@ -34,6 +34,7 @@ const RETRY_AFTER_SECONDS: u64 = 1;
 /// An error response.
 #[derive(Clone, Debug)]
 pub struct Problem {
+    /// The status of the response.
     pub status: StatusCode,
     code: &'static str,
     subcode: Option<Subcode>,
@@ -373,9 +374,8 @@ impl From<ServiceError> for Problem {
             ServiceError::Unprepared { reason } => {
                 Self::new(StatusCode::CONFLICT, "unprepared", "Not prepared", reason)
             }
-            ServiceError::NotTaken { ref reason } => Self {
-                // The released variant has only a text, which this node wrote.
-                subcode: reason.contains("email.server").then_some(Subcode::MailServerSetting),
+            ServiceError::NotTaken { is_mail_server_setting, .. } => Self {
+                subcode: is_mail_server_setting.then_some(Subcode::MailServerSetting),
                 ..Self::new(StatusCode::BAD_GATEWAY, "not_taken", "Delivery failed", error.to_string())
             },
             ServiceError::Invalid { faults: field_errors } => Self::invalid(field_errors),

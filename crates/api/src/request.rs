@@ -44,6 +44,7 @@ pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// An authenticated request.
 pub struct Call {
+    /// The node's operations.
     pub service: Service,
     pub(crate) request: HttpRequest,
     principal: Principal,
@@ -404,17 +405,6 @@ impl Parameters {
         self.read("error", |text| filter.set_error(text));
         filter.cause = self.read("cause", str::parse);
         filter
-    }
-
-    /// As [`Self::search`], for a form, which also sends its empty fields.
-    pub fn form_search(&mut self) -> ExecutionFilter {
-        self.conditions.retain(|condition| !condition.is_empty());
-        for name in ["error", "cause"] {
-            if self.entries.get(name).is_some_and(String::is_empty) {
-                self.entries.remove(name);
-            }
-        }
-        self.search()
     }
 
     /// Consumes the label filter: a name, and a value unless any value matches.

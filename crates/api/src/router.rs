@@ -22,7 +22,9 @@ pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// One row of the route table.
 pub struct Entry {
+    /// Its method and path.
     pub address: Address,
+    /// Who may call it.
     pub access: Access,
     /// The most bytes of a body that are held in memory.
     pub body_bytes_max: usize,
@@ -89,13 +91,17 @@ impl Annotation {
 
 /// A path pattern with its routes.
 pub struct Resource {
+    /// The path, with its placeholders.
     pub pattern: String,
+    /// One for each method.
     pub routes: Vec<Route>,
 }
 
 /// One method of a resource.
 pub struct Route {
+    /// The HTTP method.
     pub method: Method,
+    /// Its row of the route table.
     pub entry: &'static Entry,
     operation_id: OnceLock<Option<String>>,
 }

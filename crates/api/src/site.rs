@@ -36,6 +36,7 @@ pub struct Site {
 }
 
 impl Site {
+    /// Describes a server with these resources.
     pub fn new(public_url: Option<&Url>, over_tls: bool, resources: &[Resource]) -> Self {
         let segments = public_url.map_or("", Url::path).split('/').filter(|segment| !segment.is_empty());
         let base: String = segments.flat_map(|segment| ["/", segment]).collect();
@@ -56,6 +57,7 @@ impl Site {
         BASE.scope(self.base.clone(), handling)
     }
 
+    /// The origin of the configured public URL.
     pub fn public_origin(&self) -> Option<&str> {
         self.public_origin.as_deref()
     }

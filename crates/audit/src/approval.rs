@@ -11,7 +11,6 @@ use escapement_domain::approval::{CALL_TREE_ENTRIES_MAX, CoveredArtifact, StepPa
 use escapement_domain::event::Event;
 use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::limits::CALL_DEPTH_MAX;
 use escapement_domain::record::{Hash, Record};
@@ -193,7 +192,7 @@ impl RunHistory {
             }
             Event::TaskScheduled { execution, binding, .. }
             | Event::TaskReopened { execution, binding, .. }
-            | Event::Extension(EventExtension::ExecutionRedefined(_, execution, _, binding, _))
+            | Event::ExecutionRedefined { execution, binding, .. }
                 if *execution == decision.run =>
             {
                 let parameters = binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());

@@ -185,20 +185,12 @@ impl Archive {
     /// # Errors
     /// [`AuditError`] when it is not a data directory, is in use, or its log cannot be read.
     pub fn open(data: &Path) -> Result<Self, AuditError> {
-        Self::open_with(data, None)
-    }
-
-    /// Like [`Archive::open`], with the location that older events were archived to, if any.
-    ///
-    /// # Errors
-    /// The same.
-    pub fn open_with(data: &Path, archived: Option<&ArchiveLocation>) -> Result<Self, AuditError> {
         let keys =
             keys_from_recorded_master_key(data).map_err(|error| Failure::Files(io::Error::other(error)))?;
-        Self::open_encrypted(data, archived, keys)
+        Self::open_encrypted(data, None, keys)
     }
 
-    /// Like [`Archive::open_with`], with the directory's keys if it is encrypted.
+    /// Like [`Archive::open`], with the location of archived events, and the directory's keys if it is encrypted.
     ///
     /// # Errors
     /// The same.

@@ -44,6 +44,5 @@ pub(crate) fn bulk_data(event: &BulkEvent) -> Value {
             json!({ "operation_id": id.to_string(), "done": outcome.done.len(), "refused": refused })
         }
         BulkEvent::Ended(id, reason) => json!({ "operation_id": id.to_string(), "stop_reason": reason }),
-        _ => Value::Null,
     }
 }

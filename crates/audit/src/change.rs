@@ -12,7 +12,6 @@ pub(super) fn change_data(event: &ChangeEvent) -> Value {
         ChangeEvent::Restored(task, lineage) => {
             json!({ "task_id": task.to_string(), "version": lineage.version })
         }
-        _ => json!({}),
     }
 }
 

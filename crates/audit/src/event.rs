@@ -7,8 +7,8 @@ use escapement_domain::command::{Change, Programs, WorkerCapabilities};
 use escapement_domain::event::{
     AttemptEnded, CorrectionEvent, Distribution, Event, ReleaseCause, RequeueCause, SkipReason,
 };
+use escapement_domain::execution::binding::StartOptions;
 use escapement_domain::execution::state::{CancelCause, Holder};
-use escapement_domain::extension::{AcceptedExtension, BindingExtension, EventExtension};
 use escapement_domain::legal_hold::LegalHoldEvent;
 use escapement_domain::response::{Accepted, CommandResponse};
 use serde_json::{Map, Value, json};
@@ -84,20 +84,20 @@ pub(crate) fn event_data(event: &Event) -> Value {
             "bytes": part.content.as_ref().map_or(0, escapement_domain::task::sealed::Sealed::size),
         }),
         Event::Change(event, _) => super::change::change_data(event),
-        Event::Extension(EventExtension::Memory(event, _)) => super::placement::memory_data(event),
-        Event::Extension(EventExtension::Bulk(event, _)) => super::bulk_operation::bulk_data(event),
-        Event::Extension(EventExtension::Exemption(it, task, _)) => super::change::exemption_data(*task, it),
-        Event::Extension(EventExtension::PoolMembers(pool, members, _)) => {
+        Event::Memory(event, _) => super::placement::memory_data(event),
+        Event::Bulk(event, _) => super::bulk_operation::bulk_data(event),
+        Event::Exemption { change: it, task, .. } => super::change::exemption_data(*task, it),
+        Event::PoolMembers { pool, members, .. } => {
             json!({ "pool": pool, "members": members })
         }
-        Event::Extension(EventExtension::Date(event, _)) => super::by_date::date_data(event),
-        Event::Extension(EventExtension::Resolved(task, at, reason, _)) => {
+        Event::Date(event, _) => super::by_date::date_data(event),
+        Event::Resolved { task, at, reason, .. } => {
             json!({ "task_id": task.to_string(), "scheduled_at": at.to_string(), "reason": reason })
         }
-        Event::Extension(EventExtension::OwnerChanged(task, from, to, _)) => {
+        Event::OwnerChanged { task, from, to, .. } => {
             json!({ "task_id": task.to_string(), "from": from, "to": to })
         }
-        Event::Extension(EventExtension::DrainTerms(name, terms, _)) => {
+        Event::DrainTerms { name, terms, .. } => {
             json!({ "agent": name, "until": terms.until.map(|at| at.to_string()), "reason": terms.reason })
         }
         Event::WaitNoted(note, _) => super::change::wait_data(note),
@@ -206,7 +206,7 @@ fn occurrence_data(event: &Event) -> Value {
             "scheduled_at": scheduled_at.to_string(),
             "task_version": task_version,
             "next_fire_at": instant(*next),
-            "waits_for_an_earlier_one": *held && !execution.is_step() && BindingExtension::of(binding.as_deref()).delay.is_none(),
+            "waits_for_an_earlier_one": *held && !execution.is_step() && StartOptions::of(binding.as_deref()).delay.is_none(),
         }),
         Event::TaskSkipped {
             task, execution, occurrence, scheduled_at, task_version, next, reason, ..
@@ -295,16 +295,16 @@ fn lifecycle_data(event: &Event) -> Value {
             "retry_at": until.to_string(),
             "retry_after": retry_after.map(|delay| delay.to_string()),
         }),
-        Event::Extension(EventExtension::ExecutionRedefined(_, _, version, ..)) => {
+        Event::ExecutionRedefined { version, .. } => {
             json!({ "task_version": version })
         }
-        Event::Extension(EventExtension::StepSkipped(_, run, skip, _)) => {
+        Event::StepSkipped { run, skip, .. } => {
             json!({ "run_id": run.to_string(), "step": &*skip.name, "reason": &*skip.reason })
         }
-        Event::Extension(EventExtension::MembersAssigned(_, _, members, _)) => json!({ "members": members }),
+        Event::MembersAssigned { members, .. } => json!({ "members": members }),
         Event::TaskReleased { cause, .. } => release_cause(*cause),
-        Event::Extension(EventExtension::Lease(event, ..)) => super::start::lease_data(event),
-        Event::Extension(EventExtension::Start(event, _)) => super::start::start_data(event),
+        Event::Lease { event, .. } => super::start::lease_data(event),
+        Event::Start(event, _) => super::start::start_data(event),
         Event::TaskRequeued { cause, .. } | Event::TaskLost { cause, .. } => requeue_cause(*cause),
         Event::TaskCompleted { ended, result, .. } => {
             json!({ "ended": attempt_ended(ended), "result": result.as_ref().map(sealed_text) })
@@ -404,8 +404,8 @@ fn attempt_ended(ended: &AttemptEnded) -> Value {
 fn response_data(response: &CommandResponse) -> Value {
     match &response.outcome {
         Err(rejection) => json!({ "rejected": rejection.to_string() }),
-        Ok(Accepted::Extension(AcceptedExtension::Started(jobs, _))) => super::start::started_jobs(jobs),
-        Ok(Accepted::Done | Accepted::Extension(_)) => json!("done"),
+        Ok(Accepted::Started(jobs, _)) => super::start::started_jobs(jobs),
+        Ok(Accepted::Done | Accepted::BulkOperation(..)) => json!("done"),
         Ok(Accepted::Task { task, version }) => json!({ "task_id": task.to_string(), "version": version }),
         Ok(Accepted::Tasks(tasks)) => {
             let items = tasks.iter().map(|task| match task {

@@ -8,8 +8,6 @@
 //!
 //! A running node is not trusted to verify its own disk. It sends its stored blocks without decoding them, and the
 //! hash chain heads from its state; the CLI stores them as a stopped node would have.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod agent;
 mod alert;

@@ -1,7 +1,6 @@
 //! Notification events as readable JSON. The delivery channel is not included.
 
 use escapement_domain::execution::cause::Cause;
-use escapement_domain::extension::IncidentEventExtension;
 use escapement_domain::incident::{IncidentEvent, Log, Subject};
 use escapement_domain::notification::{Delivery, NotificationEvent};
 use escapement_domain::words::Words as _;
@@ -96,13 +95,11 @@ fn incident_data(event: &IncidentEvent) -> Value {
         IncidentEvent::Discarded { destination, messages, .. } => {
             json!({ "destination": destination, "discarded": messages })
         }
-        IncidentEvent::Extension(IncidentEventExtension::CauseSeen(subject, detail, ..)) => {
+        IncidentEvent::CauseSeen { subject, detail, .. } => {
             about(subject, json!({ "cause": Cause::of(&detail.reason).to_string() }))
         }
-        IncidentEvent::Extension(
-            IncidentEventExtension::CausesReported(subject, _)
-            | IncidentEventExtension::SuccessSeen(subject, ..),
-        ) => about(subject, json!({})),
-        IncidentEvent::Extension(_) => json!({}),
+        IncidentEvent::CausesReported(subject, _) | IncidentEvent::SuccessSeen { subject, .. } => {
+            about(subject, json!({}))
+        }
     }
 }

@@ -30,7 +30,6 @@ pub(crate) fn lease_data(event: &LeaseEvent) -> Value {
         LeaseEvent::Declined(reason) => json!({ "reason": reason }),
         LeaseEvent::Offered(worker) => json!({ "worker": worker }),
         LeaseEvent::Overran(token) => json!({ "token": token }),
-        _ => Value::Null,
     }
 }
 

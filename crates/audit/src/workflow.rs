@@ -3,7 +3,6 @@
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::counting::RunKind;
 use escapement_domain::event::Event;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::{KeptStep, WorkflowEvent};
 use serde_json::{Map, Value, json};
@@ -83,7 +82,7 @@ pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
     if let Event::TaskScheduled { binding, .. }
     | Event::TaskSkipped { binding, .. }
     | Event::TaskReopened { binding, .. }
-    | Event::Extension(EventExtension::ExecutionRedefined(_, _, _, binding, _)) = event
+    | Event::ExecutionRedefined { binding, .. } = event
         && let Some((binding, fields)) = binding.as_ref().zip(data.as_object_mut())
     {
         let bound = [
@@ -91,18 +90,18 @@ pub(crate) fn with_binding(mut data: Value, event: &Event) -> Value {
             ("step", binding.step.as_deref().map(Value::from)),
             ("matrix", binding.matrix.as_ref().map(sealed_text)),
             ("host", binding.host.as_deref().map(Value::from)),
-            ("rollout_host", binding.extension.rollout_host.as_deref().map(Value::from)),
-            ("narrowed_to", binding.extension.hosts.as_deref().map(|hosts| json!(hosts))),
+            ("rollout_host", binding.options.rollout_host.as_deref().map(Value::from)),
+            ("narrowed_to", binding.options.hosts.as_deref().map(|hosts| json!(hosts))),
             ("timer_key", binding.timer.as_ref().map(|timer| Value::from(&*timer.key))),
-            ("key", binding.extension.key.as_deref().map(Value::from)),
-            ("delay", binding.extension.delay.map(|delay| delay.to_string().into())),
-            ("priority", binding.extension.priority.map(Value::from)),
-            ("is_catch_up", binding.extension.is_catch_up.then_some(true.into())),
-            ("is_corrected", binding.extension.is_corrected.then_some(true.into())),
+            ("key", binding.options.key.as_deref().map(Value::from)),
+            ("delay", binding.options.delay.map(|delay| delay.to_string().into())),
+            ("priority", binding.options.priority.map(Value::from)),
+            ("is_catch_up", binding.options.is_catch_up.then_some(true.into())),
+            ("is_corrected", binding.options.is_corrected.then_some(true.into())),
             ("is_extra", (binding.kind == RunKind::Extra).then_some(true.into())),
             ("is_declared_regular", (binding.kind == RunKind::Declared).then_some(true.into())),
-            ("is_again", binding.extension.is_again.then_some(true.into())),
-            ("business_date", binding.extension.dates.map(|dates| dates.business.to_string().into())),
+            ("is_again", binding.options.is_again.then_some(true.into())),
+            ("business_date", binding.options.dates.map(|dates| dates.business.to_string().into())),
             ("title", binding.title.as_deref().map(Value::from)),
             ("calling_run_id", binding.caller.as_ref().map(|caller| caller.run.to_string().into())),
             ("called_execution_id", binding.callee.as_ref().map(|callee| callee.to_string().into())),

@@ -152,13 +152,7 @@ impl Fleet {
              content-type: application/octet-stream\r\n",
             key.expose()
         );
-        let mut request = SyncRequest {
-            report: agent_report(),
-            attempts: Vec::new(),
-            wait: Span::ZERO,
-            loans: Vec::new(),
-            sent_at: Timestamp(0),
-        };
+        let mut request = SyncRequest::new(agent_report(), Vec::new(), Span::ZERO, Vec::new(), Timestamp(0));
         self.sync(&mut connection, &head, &request).await?;
         drop(permit);
         self.connected.update(|count| count + 1);

@@ -6,8 +6,6 @@
 //! Invariants: every loop is bounded; only loopback is contacted unless an address is given; a lost,
 //! duplicate or early occurrence fails the run. Does not contain: knowledge of node internals. It is only a
 //! client.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod agents;
 mod calls;
@@ -225,7 +223,7 @@ impl BenchCommand {
         if self.bench == Bench::TimerScale && self.rate * self.seconds > TASKS_MAX {
             return Err(Failure::Usage(format!("--rate times --seconds is more than {TASKS_MAX} timers")));
         }
-        escapement_executor::take_all_descriptors();
+        escapement_executor::raise_open_file_limit();
         let report = runtime()?.block_on(async {
             let mut interrupt = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())
                 .map_err(|error| Failure::stopped(format!("cannot listen for signals: {error}")))?;

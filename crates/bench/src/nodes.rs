@@ -129,7 +129,7 @@ impl Nodes {
         if let Some(slots) = slots {
             text.push_str(&format!("slots = {slots}\n"));
         }
-        for (id, pair) in (1..).zip(ports.chunks_exact(2)) {
+        for (id, pair) in (1..).zip(ports.as_chunks::<2>().0) {
             let data = quoted(&self.directory.join(id.to_string()));
             text.push_str(&format!(
                 "\n[[node]]\nid = {id}\napi = \"127.0.0.1:{}\"\npeer = \"127.0.0.1:{}\"\ndata = {data}\n",

@@ -5,8 +5,6 @@
 //!
 //! `async-trait` and `async-recursion` add `where` clauses on lifetimes, which keep rustc from caching its proofs that
 //! the futures are `Send`. That doubles the compile time of the service crate, so this macro uses one lifetime instead.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 use proc_macro::TokenStream;
 use quote::{ToTokens as _, format_ident, quote};

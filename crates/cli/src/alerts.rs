@@ -12,9 +12,9 @@ use escapement_client::zone::Zone;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::words::Words as _;
-use escapement_responses::alerts::{AlertTrial, ExtendedAlert};
-use escapement_responses::received::TaskScopeFields;
-use escapement_service::alerts::{AlertMetric, AnyAlertRule};
+use escapement_responses::alerts::AlertTrial;
+use escapement_responses::received::Alert;
+use escapement_service::alerts::{AlertMetric, AlertRule};
 use serde_json::{Map, Value, json};
 
 use crate::arguments::completion::task_names;
@@ -26,8 +26,6 @@ use crate::notifications::notification::parse_label;
 
 /// Testing a rule against many tasks or a long range is slow.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
-
-type Rule = ExtendedAlert<TaskScopeFields>;
 
 /// The flag for each field of a request. A longer pointer precedes its prefix.
 const FLAGS: [(&str, &str); 18] = [
@@ -170,7 +168,7 @@ pub(crate) struct RuleOptions {
 }
 
 fn metric_parser() -> clap::builder::PossibleValuesParser {
-    AnyAlertRule::figures().collect::<Vec<_>>().into()
+    AlertRule::figures().collect::<Vec<_>>().into()
 }
 
 /// Numbers are sent as JSON numbers. The node validates the type for the metric.
@@ -249,17 +247,16 @@ impl AlertCommand {
                 })?;
                 let request = Request::put(alert.path()).with_fresh_key()?.body(body);
                 let response = client.execute(&request).await.map_err(|failure| rule.with_flags(failure))?;
-                screen.response(&response, |saved: &Rule, _| {
-                    let name = &saved.alert.name;
+                screen.response(&response, |saved: &Alert, _| {
+                    let name = &saved.name;
                     let is_testable = |(metric_name, known): &(&str, AlertMetric)| {
-                        *metric_name == saved.alert.metric && known.is_on_record()
+                        *metric_name == saved.metric && known.is_on_record()
                     };
-                    let hint =
-                        if saved.extension.pointer.is_some() || AlertMetric::WORDS.iter().any(is_testable) {
-                            format!("; test it against history: escapement alert test {name}")
-                        } else {
-                            String::new()
-                        };
+                    let hint = if saved.pointer.is_some() || AlertMetric::WORDS.iter().any(is_testable) {
+                        format!("; test it against history: escapement alert test {name}")
+                    } else {
+                        String::new()
+                    };
                     format!("saved alert {name}: {}{hint}\n", condition(saved))
                 })
             }
@@ -291,22 +288,21 @@ impl AlertCommand {
 }
 
 /// Describes a rule's metric and threshold.
-fn condition(rule: &Rule) -> String {
+fn condition(rule: &Alert) -> String {
     let bound = bound(rule);
-    match &rule.extension.within {
+    match &rule.within {
         Some(within) => format!("{bound} within {within}"),
-        None if rule.extension.short == Some(true) && rule.alert.limit.is_none() => "short duration".into(),
-        None if rule.extension.short == Some(true) => format!("{bound}, or short"),
+        None if rule.short == Some(true) && rule.limit.is_none() => "short duration".into(),
+        None if rule.short == Some(true) => format!("{bound}, or short"),
         None => bound,
     }
 }
 
-fn bound(rule: &Rule) -> String {
-    let Rule { alert, extension, .. } = rule;
-    if let Some(pointer) = &extension.pointer {
-        let step = extension.step.as_ref().map(|step| format!(" of {step}")).unwrap_or_default();
+fn bound(alert: &Alert) -> String {
+    if let Some(pointer) = &alert.pointer {
+        let step = alert.step.as_ref().map(|step| format!(" of {step}")).unwrap_or_default();
         let number = format!("result {pointer}{step}");
-        return match (&extension.below, &extension.above) {
+        return match (&alert.below, &alert.above) {
             (Some(below), Some(above)) => format!("{number} < {below} or > {above}"),
             (Some(below), None) => format!("{number} < {below}"),
             (None, Some(above)) => format!("{number} > {above}"),
@@ -323,7 +319,7 @@ fn bound(rule: &Rule) -> String {
     }
 }
 
-fn table(alerts: &[Rule], zone: Zone) -> String {
+fn table(alerts: &[Alert], zone: Zone) -> String {
     if alerts.is_empty() {
         return "no alert rules; to alert on slow executions, run `escapement alert put slow --metric running_time`\n".into();
     }
@@ -334,10 +330,9 @@ fn table(alerts: &[Rule], zone: Zone) -> String {
         Narrow::Cut("CONDITION"),
         Narrow::Cut("TASK"),
     ]);
-    for rule in alerts {
-        let alert = &rule.alert;
+    for alert in alerts {
         let name = &alert.name;
-        let condition = condition(rule);
+        let condition = condition(alert);
         if alert.raised.is_empty() {
             table.row([name.clone(), condition.clone(), "-".into(), String::new(), String::new()]);
         }

@@ -63,11 +63,11 @@ impl ContextCommand {
             Self::Put { name, addresses, is_current } => {
                 put(&name, addresses, options)?;
                 if is_current {
-                    return set_current(&name);
+                    return set_current(&name, options);
                 }
                 Ok(())
             }
-            Self::Use { name } => set_current(&name),
+            Self::Use { name } => set_current(&name, options),
             Self::Delete { name } => {
                 Contexts::update(&mut |stored| {
                     stored.get(&name)?;
@@ -146,7 +146,7 @@ fn readable(path: &Path) -> Result<PathBuf, Failure> {
         .map_err(|error| Failure::file("read", path, &error))
 }
 
-fn set_current(name: &str) -> Result<(), Failure> {
+fn set_current(name: &str, options: &ConnectionOptions) -> Result<(), Failure> {
     let current = (name != DEVELOPMENT).then(|| name.to_owned());
     Contexts::update(&mut |stored| {
         if current.is_some() {
@@ -157,8 +157,10 @@ fn set_current(name: &str) -> Result<(), Failure> {
     })?;
     note(&format!("the current context is {name}"));
 
+    // The other options of `context put` describe the context, and select nothing.
+    let selecting = ConnectionOptions { context: options.context.clone(), ..ConnectionOptions::default() };
     if current.is_some()
-        && let Ok(selection) = Selection::of(&ConnectionOptions::default())
+        && let Ok(selection) = Selection::of(&selecting)
     {
         if selection.name != current {
             note(&format!(

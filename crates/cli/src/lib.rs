@@ -2,9 +2,8 @@
 //!
 //! Invariant: standard output carries only the result. Does not contain: task and schedule rules, which are in the
 //! domain crate; commands that need a node's configuration, which are in the binary.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
+#![allow(missing_docs, reason = "clap turns the comments of commands and options into help")]
 #![allow(
     private_interfaces,
     reason = "the binary parses and runs commands, and does not read their arguments"

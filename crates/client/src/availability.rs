@@ -11,9 +11,17 @@ use crate::failure::Failure;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The node is not a member. `others` are the members' API addresses.
-    Removed { node: u64, others: Vec<String> },
+    Removed {
+        /// Its id.
+        node: u64,
+        /// The addresses of the remaining nodes.
+        others: Vec<String>,
+    },
     /// Too few voters respond. `unreachable` lists the members that do not.
-    NoMajority { unreachable: Vec<String> },
+    NoMajority {
+        /// The nodes that do not respond.
+        unreachable: Vec<String>,
+    },
 }
 
 impl Obstacle {

@@ -201,7 +201,6 @@ pub struct Client {
     ca_file: Option<Arc<Path>>,
     read_only: bool,
     checks_status: bool,
-    reads_subcodes: bool,
     correlation_id: Option<String>,
 }
 
@@ -212,7 +211,7 @@ impl Client {
     /// [`Failure`] if the token is not a valid header value or TLS cannot be set up.
     pub fn new(connection: &Connection) -> Result<Self, Failure> {
         // This fails only if a provider is already installed, which then stays.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        escapement_security::install_tls_provider();
         let mut headers = HeaderMap::new();
         if let Some(token) = &connection.token {
             let mut value = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
@@ -252,7 +251,6 @@ impl Client {
             ca_file: connection.ca_file.as_deref().map(Into::into),
             read_only: connection.read_only,
             checks_status: false,
-            reads_subcodes: false,
             correlation_id: None,
         })
     }
@@ -287,11 +285,6 @@ impl Client {
     /// which the extra requests would disturb.
     pub(crate) fn with_status_checks(self) -> Self {
         Self { checks_status: true, ..self }
-    }
-
-    /// Reads errors with [`Problem::read_with_subcode`].
-    pub(crate) fn with_subcodes(self) -> Self {
-        Self { reads_subcodes: true, ..self }
     }
 
     /// Returns a client whose requests all have this correlation id.
@@ -492,8 +485,7 @@ impl Client {
     }
 
     fn refusal(&self, request: &Request, status: StatusCode, body: &str) -> Failure {
-        let read = if self.reads_subcodes { Problem::read_with_subcode } else { Problem::read };
-        Failure::Refused(Box::new(read(status.as_u16(), body).for_path(&request.path)))
+        Failure::Refused(Box::new(Problem::read(status.as_u16(), body).for_path(&request.path)))
     }
 
     fn builder(&self, request: &Request) -> Result<reqwest::RequestBuilder, Failure> {

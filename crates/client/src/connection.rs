@@ -65,12 +65,17 @@ pub struct ConnectionOptions {
     /// Repeat a read-only command every 2 seconds, or at the given interval
     #[arg(long, global = true, value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "2", value_parser = clap::value_parser!(u64).range(1..=3_600))]
     pub watch: Option<u64>,
+    /// The context to use, or `dev` for the running development node [env: ESCAPEMENT_CONTEXT]
+    #[arg(long, global = true, value_name = "NAME")]
+    pub context: Option<String>,
 }
 
 /// A node's address and the token to send to it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Connection {
+    /// The node's URL.
     pub address: Url,
+    /// The token or API key.
     pub token: Option<String>,
     /// Certificates to trust in addition to the system's.
     pub ca_file: Option<PathBuf>,

@@ -27,8 +27,11 @@ const NAME_BYTES_MAX: usize = 64;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Context {
+    /// The nodes' URLs.
     pub addresses: Vec<String>,
+    /// The authorities that their certificates need.
     pub ca_file: Option<PathBuf>,
+    /// The file with the token or API key.
     pub token_file: Option<PathBuf>,
 }
 
@@ -56,7 +59,9 @@ impl Context {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Contexts {
+    /// The context that applies if a command names none.
     pub current: Option<String>,
+    /// The contexts, by name.
     pub contexts: BTreeMap<String, Context>,
 }
 

@@ -20,6 +20,7 @@ pub struct EventStream {
 }
 
 impl EventStream {
+    /// Reads the events in the body of a response.
     pub fn new(response: Response) -> Self {
         Self { response, received: Vec::new(), client: None }
     }

@@ -19,19 +19,39 @@ pub(crate) const CONNECTION_REFUSED: &str = "connection refused";
 pub enum Failure {
     /// The connection could not be made, or a read got no response. Nothing was changed.
     #[error("cannot reach {address}: {reason}")]
-    Unreachable { address: String, reason: String },
+    Unreachable {
+        /// The node's URL.
+        address: String,
+        /// The error of the connection.
+        reason: String,
+    },
     /// The connection broke or timed out. The request may have taken effect.
     #[error("no response from {address}: {reason}")]
-    NoResponse { address: String, reason: String },
+    NoResponse {
+        /// The node's URL.
+        address: String,
+        /// The error of the connection.
+        reason: String,
+    },
     /// A change was sent, but no response will come. It may have been applied, or be applied later.
     #[error("{message}")]
-    Abandoned { message: String, advice: String },
+    Abandoned {
+        /// What happened.
+        message: String,
+        /// What to do.
+        advice: String,
+    },
     /// The node rejected the request.
     #[error("{}", .0.reason())]
     Refused(Box<Problem>),
     /// Any other failure.
     #[error("{message}")]
-    Stopped { message: String, advice: Option<String> },
+    Stopped {
+        /// What happened.
+        message: String,
+        /// What to do.
+        advice: Option<String>,
+    },
     /// Invalid arguments.
     #[error("{0}")]
     Usage(String),

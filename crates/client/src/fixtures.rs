@@ -19,6 +19,7 @@ fn merged<T: DeserializeOwned>(mut required: Value, fields: Value) -> T {
     read(required)
 }
 
+/// A task with these fields, and defaults for the others.
 pub fn task<T: DeserializeOwned>(fields: Value) -> T {
     let required = json!({
         "id": "t1", "tenant": "acme", "owner": "ada", "version": 1, "name": "nightly", "description": "",
@@ -31,6 +32,7 @@ pub fn task<T: DeserializeOwned>(fields: Value) -> T {
     merged(required, fields)
 }
 
+/// An execution with these fields, and defaults for the others.
 pub fn execution<T: DeserializeOwned>(fields: Value) -> T {
     let required = json!({
         "id": "e1", "task_id": "t1", "run_id": "e1", "task_version": 1, "tenant": "acme", "trigger": "schedule",

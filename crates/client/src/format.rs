@@ -28,6 +28,7 @@ pub struct Converter<W> {
 }
 
 impl<W: Write> Converter<W> {
+    /// Writes to `to` in this form.
     pub fn new(to: W, form: Form) -> Self {
         Self { to, form, line: Vec::new() }
     }

@@ -2,8 +2,6 @@
 //! for terminals and scripts. The CLI, the agent and the benchmarks build on it.
 //!
 //! Invariant: text that other users wrote reaches a terminal only through `terminal`. Does not contain: commands.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod availability;
 pub mod client;
@@ -40,17 +38,9 @@ pub fn with_node<T>(
     options: &ConnectionOptions,
     work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let work = async { work(Client::selected(options)?.with_status_checks().with_subcodes()).await };
+    let work = async { work(Client::selected(options)?.with_status_checks()).await };
     // Boxed, so that `block_on` is compiled once instead of for each command.
     runtime()?.block_on(Box::pin(work) as Pin<Box<dyn Future<Output = Result<T, Failure>> + '_>>)
-}
-
-/// Like [`with_node`], but errors keep their released `code` and lose their subcode.
-pub fn with_client<T>(
-    options: &ConnectionOptions,
-    work: impl AsyncFnOnce(Client) -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    runtime()?.block_on(async { work(Client::selected(options)?.with_status_checks()).await })
 }
 
 /// One thread is enough for a client.

@@ -4,7 +4,7 @@
 
 use escapement_responses::problem::FieldError;
 pub use escapement_responses::problem::Subcode;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use crate::table::visible;
@@ -12,29 +12,22 @@ use crate::table::visible;
 /// Maximum characters shown of a response that is not a problem document, such as a proxy's page.
 const FOREIGN_CHARS_MAX: usize = 200;
 
-/// Nodes up to 0.3.0 send no subcode, so it is inferred from their status and wording. The first match counts.
-const RELEASED_WORDING: [(u16, &str, Subcode); 11] = [
-    (403, "this API key is limited", Subcode::LimitedKey),
-    (403, "(not_requester)", Subcode::OwnRequest),
-    (403, "(tasks.read)", Subcode::ReadPermissionRequired),
-    (403, "(tasks.", Subcode::TaskPermissionRequired),
-    (403, "this requires the role", Subcode::PermissionRequired),
-    (403, "approval requires the role", Subcode::ApproverRoleRequired),
-    (404, "the notification has no undelivered", Subcode::NoSuchMessage),
-    (404, "the notification has no", Subcode::NoSuchIncident),
-    (409, "without a configuration file", Subcode::NoConfigurationFile),
-    (422, "request has format version", Subcode::UnknownFormat),
-    (502, "email.server", Subcode::MailServerSetting),
-];
-
 /// An API error response.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Deserialize)]
 #[serde(default)]
 pub struct Problem {
+    /// The kind of error, for people.
     pub title: String,
+    /// What happened, and what to do.
     pub detail: String,
+    /// The kind of error, for programs.
     pub code: String,
+    /// `None` also if only a later release knows the subcode.
+    #[serde(deserialize_with = "known_subcode")]
+    pub subcode: Option<Subcode>,
+    /// Finds the request in the node's log.
     pub correlation_id: String,
+    /// The invalid fields of the request.
     pub errors: Vec<FieldError>,
     /// The response's HTTP status.
     #[serde(skip)]
@@ -53,26 +46,6 @@ impl Problem {
         });
         problem.status = status;
         problem
-    }
-
-    /// Like [`Problem::read`], but a known subcode replaces `code`: this released type cannot gain a field for it.
-    pub fn read_with_subcode(status: u16, body: &str) -> Self {
-        let problem = Self::read(status, body);
-        let document: Value = serde_json::from_str(body).unwrap_or_default();
-        match document["subcode"].as_str() {
-            Some(name) if subcode_named(name).is_some() => Self { code: name.into(), ..problem },
-            _ => problem,
-        }
-    }
-
-    /// Returns the subcode that [`Problem::read_with_subcode`] found, or that an older node's wording implies.
-    pub fn subcode(&self) -> Option<Subcode> {
-        subcode_named(&self.code).or_else(|| {
-            RELEASED_WORDING
-                .into_iter()
-                .find(|(status, words, _)| *status == self.status && self.detail.contains(words))
-                .map(|(.., subcode)| subcode)
-        })
     }
 
     /// Records the request's path, so that the advice can name the commands of that resource.
@@ -140,7 +113,7 @@ impl Problem {
             }
             413 => "send a smaller request",
             429 | 503 => "try again in a moment; `escapement cluster status` shows whether there is a leader",
-            502 if self.subcode() == Some(Subcode::MailServerSetting) => return None,
+            502 if self.subcode == Some(Subcode::MailServerSetting) => return None,
             502 => "check the destination, and that the nodes may reach it (`execution.egress_allow`)",
             500..=599 => {
                 "search the node's log for the correlation id; `escapement cluster status` shows the nodes"
@@ -150,7 +123,7 @@ impl Problem {
     }
 
     fn forbidden_advice(&self) -> Option<&'static str> {
-        Some(match self.subcode()? {
+        Some(match self.subcode? {
             Subcode::OwnRequest => "ask another person to approve it",
             Subcode::ReadPermissionRequired => {
                 "use a token with that role (`escapement token mint --role …`); a grant (`escapement access grant`) allows only requests about its own tasks"
@@ -196,8 +169,8 @@ impl Problem {
     }
 }
 
-fn subcode_named(name: &str) -> Option<Subcode> {
-    serde_json::from_value(name.into()).ok()
+fn known_subcode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Subcode>, D::Error> {
+    Ok(Subcode::deserialize(Value::deserialize(deserializer)?).ok())
 }
 
 #[cfg(test)]
@@ -246,31 +219,14 @@ mod tests {
     #[test]
     fn a_subcode_decides_whatever_the_wording() {
         let body = r#"{"code":"forbidden","subcode":"own_request","detail":"this requires the role of a second person"}"#;
-        assert_eq!(Problem::read_with_subcode(403, body).advice(), Some("ask another person to approve it"));
+        assert_eq!(Problem::read(403, body).advice(), Some("ask another person to approve it"));
         assert_eq!(Problem::read(403, body).code, "forbidden");
     }
 
     #[test]
     fn an_unknown_subcode_leaves_the_code() {
-        let problem = Problem::read_with_subcode(503, r#"{"code":"busy","subcode":"of_a_later_release"}"#);
-        assert_eq!((&*problem.code, problem.subcode()), ("busy", None));
-    }
-
-    #[test]
-    fn the_wording_of_an_older_node_implies_the_subcode() {
-        for (status, detail, expected) in [
-            (403, "this requires the role viewer (tasks.read)", Subcode::ReadPermissionRequired),
-            (403, "this requires the role editor (tasks.create)", Subcode::TaskPermissionRequired),
-            (403, "this requires the role admin (audit.read)", Subcode::PermissionRequired),
-            (403, "this API key is limited to the labels role=web", Subcode::LimitedKey),
-            (404, "the notification has no open incident 7", Subcode::NoSuchIncident),
-            (404, "the notification has no undelivered message 7", Subcode::NoSuchMessage),
-            (422, "the agent's request has format version 23", Subcode::UnknownFormat),
-        ] {
-            let body = format!(r#"{{"detail":"{detail}"}}"#);
-            assert_eq!(Problem::read_with_subcode(status, &body).subcode(), Some(expected), "{detail}");
-            assert_eq!(Problem::read_with_subcode(500, &body).subcode(), None, "{detail}");
-        }
+        let problem = Problem::read(503, r#"{"code":"busy","subcode":"of_a_later_release"}"#);
+        assert_eq!((&*problem.code, problem.subcode), ("busy", None));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::table::visible;
 pub struct ApiResponse {
     /// The request's method and path, for error messages.
     pub request: String,
+    /// The body, as it was received.
     pub body: String,
 }
 
@@ -63,6 +64,7 @@ impl ApiResponse {
 #[derive(Debug)]
 pub struct WithJson<T> {
     typed: T,
+    /// The same value with all of its fields, also those of a newer node.
     pub json: Value,
 }
 

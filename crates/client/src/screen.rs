@@ -24,9 +24,13 @@ const NO_VALUE: &str = "-";
 
 /// A command's output destination and format.
 pub struct Screen<'a> {
+    /// Standard output.
     pub out: &'a mut dyn Write,
+    /// The format that the user has chosen.
     pub output: Output,
+    /// The zone in which times are shown.
     pub zone: Zone,
+    /// How the output is styled.
     pub style: OutputStyle,
 }
 

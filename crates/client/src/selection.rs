@@ -6,7 +6,6 @@
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 
 use escapement_formats::text;
 
@@ -18,14 +17,6 @@ use crate::members::KnownMembers;
 
 /// Where a development node writes its admin token.
 const ADMIN_TOKEN: &str = "data/admin.token";
-
-/// The value of `--context`, for which the released [`ConnectionOptions`] cannot gain a field.
-static CONTEXT_OPTION: OnceLock<String> = OnceLock::new();
-
-/// Applies `--context` to this process.
-pub fn set_context_option(name: &str) {
-    CONTEXT_OPTION.get_or_init(|| name.into());
-}
 
 /// Where a command goes, and why.
 pub struct Selection {
@@ -58,7 +49,6 @@ impl Selection {
     /// Applies the options, the variables, the working directory and the user's contexts.
     pub fn of(options: &ConnectionOptions) -> Result<Self, Failure> {
         let environment = Environment {
-            context_option: CONTEXT_OPTION.get().map(String::as_str),
             variable: &|name| std::env::var(name).ok().filter(|value| !value.is_empty()),
             local_token: Path::new(ADMIN_TOKEN),
             directory: std::env::current_dir().unwrap_or_default(),
@@ -98,7 +88,6 @@ impl Selection {
 }
 
 struct Environment<'a> {
-    context_option: Option<&'a str>,
     variable: &'a dyn Fn(&str) -> Option<String>,
     local_token: &'a Path,
     directory: PathBuf,
@@ -111,7 +100,7 @@ impl Environment<'_> {
         selection.read_only = options.watch.is_some();
 
         // With --context, the variables are probably those of another cluster.
-        let variable = |name| (self.variable)(name).filter(|_| self.context_option.is_none());
+        let variable = |name| (self.variable)(name).filter(|_| options.context.is_none());
         let context = &mut selection.context;
         if let Some(path) = options.ca_file.clone().or_else(|| variable("ESCAPEMENT_CA_FILE").map(Into::into))
         {
@@ -127,7 +116,7 @@ impl Environment<'_> {
     }
 
     fn cluster(&self, options: &ConnectionOptions) -> Result<Selection, Failure> {
-        if let Some(name) = self.context_option {
+        if let Some(name) = &options.context {
             return self.named(name, "--context", options.address.as_deref());
         }
         if let Some(address) = &options.address {

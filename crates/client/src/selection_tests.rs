@@ -47,10 +47,10 @@ impl Home {
         let options = ConnectionOptions {
             address: value("--address").map(Into::into),
             token: value("--token").map(Into::into),
+            context: value("--context").map(Into::into),
             ..ConnectionOptions::default()
         };
         let environment = Environment {
-            context_option: value("--context"),
             variable: &|name| value(name.strip_prefix("ESCAPEMENT_")?).map(Into::into),
             local_token: &self.0.path().join("local"),
             directory: PathBuf::new(),

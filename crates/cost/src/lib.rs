@@ -6,8 +6,6 @@
 //!
 //! Budgets are for the unoptimized test build, and leave a margin of 10 % or more. `--nocapture` prints the
 //! measurements.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 #![cfg(target_os = "linux")]
 

@@ -60,7 +60,13 @@ fn describe(task: &str, kind: Kind, count: u32) -> (String, String) {
         | Kind::Agent(_)
         | Kind::Duplicate(_)
         | Kind::Blocked(_)
-        | Kind::Extension(_)
+        | Kind::Memory(_)
+        | Kind::Declined(_)
+        | Kind::Waiting(_)
+        | Kind::Stopped(_)
+        | Kind::Cancelled(_)
+        | Kind::LeftOut(_)
+        | Kind::Expiring(_)
         | Kind::Shard(_) => ("has a problem", "The incident began".into()),
     };
     (format!("{task} {problem}"), history)

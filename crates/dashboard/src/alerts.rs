@@ -7,7 +7,7 @@ use escapement_domain::timestamp::Timestamp;
 use escapement_domain::words::Words as _;
 use escapement_security::Permission;
 use escapement_service::AlertView;
-use escapement_service::alerts::{AlertMetric, AlertRule, AnyAlertRule, HostMetric, ResultRule};
+use escapement_service::alerts::{AlertMetric, AlertRule, HostMetric, MetricRule, ResultRule};
 
 use super::csv::{Rows, optional_cell as cell, table};
 use super::formatting::{DisplayTime, counted};
@@ -63,8 +63,8 @@ impl ActiveAlert {
 }
 
 pub(crate) async fn show(visitor: Visitor) -> Page {
-    let found = visitor.call.service.alert_service().any_alerts(&visitor.caller).await?;
-    let rule_row = |view: AlertView<AnyAlertRule>| RuleRow {
+    let found = visitor.call.service.alert_service().alerts(&visitor.caller).await?;
+    let rule_row = |view: AlertView| RuleRow {
         name: view.name.to_string(),
         path: AlertRules::KIND.path(&view.name),
         about: about(&view.rule),
@@ -115,7 +115,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     Ok(visitor.show(&page))
 }
 
-fn raised_by(view: &AlertView<AnyAlertRule>, visitor: &Visitor) -> Vec<ActiveAlert> {
+fn raised_by(view: &AlertView, visitor: &Visitor) -> Vec<ActiveAlert> {
     let now = visitor.call.service.now();
     let raise = |(since, finding, task): &(Timestamp, AlertFinding, Option<String>)| ActiveAlert {
         reason: visitor.zone.localize(&finding.reason),
@@ -129,7 +129,7 @@ fn raised_by(view: &AlertView<AnyAlertRule>, visitor: &Visitor) -> Vec<ActiveAle
 
 /// One row per active alert, and one per rule without any. `rule` selects one rule.
 pub(crate) async fn csv(visitor: Visitor) -> Page {
-    let found = visitor.call.service.alert_service().any_alerts(&visitor.caller).await?;
+    let found = visitor.call.service.alert_service().alerts(&visitor.caller).await?;
     let chosen = visitor.call.parameters()?.text("rule");
     let mut rows = Rows::new();
     for view in found.iter().filter(|view| chosen.as_deref().is_none_or(|name| name == &*view.name)) {
@@ -172,7 +172,7 @@ pub(crate) fn host_label(metric: HostMetric) -> &'static str {
 }
 
 /// Describes a rule's metric and threshold.
-fn about(rule: &AnyAlertRule) -> String {
+fn about(rule: &AlertRule) -> String {
     let tasks = rule.tasks();
     let labels = tasks.labels.iter().map(|(name, value)| format!("{name}={value}"));
     let kinds = tasks.kinds.iter().map(|kind| kind.word().to_owned());
@@ -180,7 +180,7 @@ fn about(rule: &AnyAlertRule) -> String {
     let parts: Vec<String> = tasks.names.iter().cloned().chain(labels).chain(kinds).chain(queue).collect();
     let of = if parts.is_empty() { String::new() } else { format!(" ({})", excerpt(parts.join(", "))) };
 
-    if let AnyAlertRule::Host(rule) = rule {
+    if let AlertRule::Host(rule) = rule {
         return format!("{}: {}", host_label(rule.figure), rule.bound());
     }
     let of_result = |rule: &ResultRule| {
@@ -200,7 +200,7 @@ fn about(rule: &AnyAlertRule) -> String {
             result_limits(rule).as_deref().unwrap_or(USUAL)
         )
     };
-    let of_metric = |rule: &AlertRule| format!("{}{of}: {}", metric_label(rule.figure), limit(rule));
+    let of_metric = |rule: &MetricRule| format!("{}{of}: {}", metric_label(rule.figure), limit(rule));
     rule.metric().map(of_metric).or_else(|| rule.result().map(of_result)).unwrap_or_default()
 }
 
@@ -212,7 +212,7 @@ fn result_limits(rule: &ResultRule) -> Option<String> {
     }
 }
 
-fn limit(rule: &AlertRule) -> String {
+fn limit(rule: &MetricRule) -> String {
     match (rule.figure, rule.limit.map(|limit| rule.shown(limit))) {
         (_, None) => USUAL.into(),
         (AlertMetric::DiskFree | AlertMetric::DiskFullIn, Some(limit)) => format!("at least {limit}"),

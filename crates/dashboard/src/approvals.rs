@@ -10,7 +10,7 @@ use escapement_domain::task::parameter_kinds::concealed;
 use escapement_domain::test_history::RESULTS_PATH;
 use escapement_domain::workflow::WorkflowRejection;
 use escapement_formats::json::{self, ValidationError};
-use escapement_responses::holds::TaskWithHold;
+use escapement_responses::holds::TaskHold;
 use escapement_service::workflows::approval_input::decision;
 use escapement_service::workflows::approvals::{
     ApprovalError, ApprovalReview, RecordedDecision, ReviewedArtifact,
@@ -186,7 +186,7 @@ async fn review_page(visitor: Visitor, entered: &Entries, mut errors: Vec<Valida
     }
 
     let workflows = visitor.call.service.workflow_service();
-    let hold = TaskWithHold::new(visitor.call.service.task_service().hold_after_approval(run.id), ()).hold;
+    let hold = visitor.call.service.task_service().hold_after_approval(run.id).map(TaskHold::from);
     let mut notes = Vec::from_iter(hold.map(|hold| visitor.zone.localize(&hold.approval_note())));
     if let Some(view) = workflows.workflow_run(&visitor.caller, run.id).await? {
         notes.extend(workflows.later_run_of(&view).await.map(|later| later.sentence()));

@@ -83,10 +83,8 @@ async fn status_with_usage(
     visitor: &Visitor,
 ) -> Result<(ClusterStatus, BTreeMap<NodeId, u64>), ServiceError> {
     let service = visitor.call.service.cluster_service();
-    let (status, extensions) = futures::try_join!(
-        service.cluster_status(&visitor.caller),
-        service.disk_extensions(&visitor.caller)
-    )?;
+    let (status, extensions) =
+        futures::try_join!(service.cluster_status(&visitor.caller), service.other_disk_use(&visitor.caller))?;
     let used = status
         .nodes
         .iter()

@@ -7,7 +7,6 @@ use actix_web::web::Form;
 use askama::Template;
 use escapement_domain::agent::is_node_host;
 use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::extension::KindExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::Kind;
 use escapement_domain::timestamp::Span;
@@ -74,14 +73,13 @@ pub(crate) fn describe_problem(kind: Kind, count: u32) -> String {
         Kind::Agent(_) => "Host offline".into(),
         Kind::Duplicate(_) => "Agent started twice".into(),
         Kind::Blocked(_) => "Agent cannot start work".into(),
-        Kind::Extension(KindExtension::Declined(_)) => "Handed back by workers".into(),
-        Kind::Extension(KindExtension::Memory(_)) => "Near the memory limit".into(),
-        Kind::Extension(KindExtension::Waiting(_)) => "Runs wait to start".into(),
-        Kind::Extension(KindExtension::Stopped(_)) => "Can no longer run".into(),
-        Kind::Extension(KindExtension::Cancelled(_)) => "Cancelled or skipped by the system".into(),
-        Kind::Extension(KindExtension::LeftOut(_)) => "Hosts left out".into(),
-        Kind::Extension(KindExtension::Expiring(_)) => "Running out".into(),
-        Kind::Extension(_) => "Problem".into(),
+        Kind::Declined(_) => "Handed back by workers".into(),
+        Kind::Memory(_) => "Near the memory limit".into(),
+        Kind::Waiting(_) => "Runs wait to start".into(),
+        Kind::Stopped(_) => "Can no longer run".into(),
+        Kind::Cancelled(_) => "Cancelled or skipped by the system".into(),
+        Kind::LeftOut(_) => "Hosts left out".into(),
+        Kind::Expiring(_) => "Running out".into(),
         Kind::Shard(_) => "Shard silent since a cold start".into(),
         Kind::Unreachable(_) => "Attempt out of contact".into(),
     }

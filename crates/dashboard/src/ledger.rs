@@ -371,7 +371,7 @@ pub(crate) async fn backfill(visitor: Visitor, form: Form<OccurrenceForm>) -> Pa
     }
 
     let range = BackfillRange::between(at, at);
-    let started = service.schedule_service().backfill(&visitor.caller, task, range).await?;
+    let started = service.schedule_service().backfill(&visitor.caller, task, range, None).await?;
     let back = format!("/tasks/{task}");
     let Some(left_out) = started.left_out.first() else { return Ok(see_other(&back)) };
     let title = format!("The run for {} was not started again", left_out.date);

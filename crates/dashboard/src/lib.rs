@@ -3,8 +3,6 @@
 //! Each page makes the same service calls as an API client, as the signed-in user. Invariants: user input is
 //! escaped by the templates; a page loads nothing that this server does not serve; every change is a
 //! same-site form submission. Does not contain: data that the API does not expose.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod acknowledge;
 mod alerts;

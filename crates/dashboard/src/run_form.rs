@@ -339,8 +339,8 @@ pub(crate) async fn start(visitor: Visitor, request: HttpRequest, payload: Paylo
     let body =
         visitor.call.service.compute(&visitor.caller, move || request_body(&form.0, &form.1, uploads)).await;
     let node = json::parse(body.as_bytes()).map_err(Problem::from)?;
-    match service.run_task_with(&visitor.caller, task.id, Some(node)).await {
-        Ok(execution) => Ok(see_other(&format!("/executions/{}", execution.id))),
+    match service.start_job(&visitor.caller, task.id, Some(node)).await {
+        Ok(started) => Ok(see_other(&format!("/executions/{}", started.first.id))),
         Err(error) => page(&visitor, task, &entered, error.into_faults()?).await,
     }
 }

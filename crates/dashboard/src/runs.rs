@@ -367,6 +367,6 @@ pub(crate) async fn retry(visitor: Visitor) -> Page {
     parameters.finish()?;
     // For a step, this is its run.
     let row =
-        visitor.call.service.execution_service().retry_execution_with(&visitor.caller, id, is_forced).await?;
+        visitor.call.service.execution_service().retry_execution(&visitor.caller, id, is_forced).await?;
     Ok(see_other(&format!("/executions/{}", row.id)))
 }

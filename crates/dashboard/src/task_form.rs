@@ -366,7 +366,7 @@ impl<'a> Editor<'a> {
                 Ok(see_other(&format!("/tasks/{}/run", task.id)))
             }
             Ok(task) => {
-                let run = call.service.task_service().run_task(caller, task.id).await?;
+                let run = call.service.task_service().start_job(caller, task.id, None).await?.first;
                 Ok(see_other(&format!("/executions/{}", run.id)))
             }
         }

@@ -41,10 +41,10 @@ pub(crate) fn graph(visitor: &Visitor, task: &TaskView) -> Option<Chain> {
 /// The most telling fact about a step.
 fn summary(visitor: &Visitor, planned: &PlannedStep) -> String {
     let step = &planned.step;
-    let has_condition = !step.condition.is_empty() || step.extension.expression.is_some();
+    let has_condition = !step.condition.is_empty() || step.options.expression.is_some();
     let text = match &step.work {
         _ if step.is_finally => "finally".into(),
-        _ if step.extension.allows_failure => "may fail".into(),
+        _ if step.options.allows_failure => "may fail".into(),
         _ if let Some(wait) = step.wait() => match wait {
             Wait::Duration(span) => format!("waits {span}"),
             Wait::TimeOfDay(second) => format!("waits until {}", Deadline::TimeOfDay(*second)),
@@ -63,13 +63,13 @@ fn summary(visitor: &Visitor, planned: &PlannedStep) -> String {
         StepWork::Call(call, _) => format!("calls {}", task_name(visitor, call.task)),
         StepWork::Action(_) if planned.each_host.is_some() => "on each host".into(),
         StepWork::Action(_) if planned.is_by_host() => "for each host".into(),
-        StepWork::Action(_) if let Some(count @ 2..) = step.extension.split => format!("in {count} shards"),
+        StepWork::Action(_) if let Some(count @ 2..) = step.options.split => format!("in {count} shards"),
         StepWork::Action(_) if let Some(axis) = step.matrix.keys().next() => format!("for each {axis}"),
         StepWork::Action(_) if let Some(pool) = step.resources.keys().next() => {
             format!("uses the pool {pool}")
         }
         StepWork::Action(_) if has_condition => "on a condition".into(),
-        StepWork::Action(_) if step.extension.is_join && step.needs.len() > 1 => "if none failed".into(),
+        StepWork::Action(_) if step.options.is_join && step.needs.len() > 1 => "if none failed".into(),
         StepWork::Action(_) => String::new(),
     };
     super::tasks::shortened(&text)

@@ -154,10 +154,12 @@ impl Period {
         }
 
         // A frequent task must not push the failures of the others off the page.
-        let mut filter = ExecutionFilter::default();
-        filter.statuses = Status::FAILURES.into();
-        filter.from = query.from;
-        filter.to = query.to;
+        let filter = ExecutionFilter {
+            statuses: Status::FAILURES.into(),
+            from: query.from,
+            to: query.to,
+            ..ExecutionFilter::default()
+        };
         let failures = executions.search(&visitor.caller, &filter, None, EXECUTIONS_MAX).await?;
         let (failed, drawn) = match failures.next {
             None => (failures.items.len() as u64, "failures".to_owned()),

@@ -21,7 +21,7 @@ use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Span;
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};

@@ -156,7 +156,7 @@ impl<'a> Container<'a> {
         args.extend(sandbox.filter(|sandbox| !sandbox.network).map(|_| "--network=none".to_owned()));
         args.extend(limit_options(limits));
         args.extend(
-            self.action.extension.millicpus.into_iter().flat_map(|count| cpu_limit_options(count.into())),
+            self.action.setup.millicpus.into_iter().flat_map(|count| cpu_limit_options(count.into())),
         );
         args.extend(self.mounts.iter().cloned());
         args.extend(share_attempt_files(&launch.directory, keeps_files, self.action)?);
@@ -165,10 +165,10 @@ impl<'a> Container<'a> {
             // With `z`, SELinux lets the containers of parallel steps share it.
             args.extend([format!("--volume={workspace}:{WORKSPACE}:z"), format!("--workdir={WORKSPACE}")]);
         }
-        if let Some(token) = self.action.extension.workspace.as_ref().and_then(|it| it.token.as_deref()) {
+        if let Some(token) = self.action.setup.workspace.as_ref().and_then(|it| it.token.as_deref()) {
             args.push(token::share(&self.handle.name, token)?);
         }
-        let entrypoint = match &self.action.extension.script {
+        let entrypoint = match &self.action.setup.script {
             Some(script) => &self.script_command(script, launch, &own, &mut args)?,
             None => entrypoint,
         };
@@ -194,7 +194,7 @@ impl<'a> Container<'a> {
         variables: &BTreeMap<String, String>,
         options: &mut Vec<String>,
     ) -> io::Result<Vec<String>> {
-        let ContainerAction { entrypoint, extension, .. } = self.action;
+        let ContainerAction { entrypoint, setup, .. } = self.action;
         let inside = Path::new(ATTEMPT_FILES);
         let mut file = Launch::script(inside);
         let imports = entrypoint.first().is_some_and(|program| script::imports_beside_itself(program));
@@ -206,10 +206,10 @@ impl<'a> Container<'a> {
         }
 
         let mut words = Vec::new();
-        if !extension.path.is_empty() {
+        if !setup.path.is_empty() {
             // Only the image knows its own `PATH`.
             words.extend(["sh", "-c", r#"PATH=$0$PATH; exec "$@""#].map(String::from));
-            words.push(crate::process::search_path(&extension.path, variables));
+            words.push(crate::process::search_path(&setup.path, variables));
         }
         words.extend(script::script_command(script, entrypoint, &file));
         Ok(words)
@@ -219,7 +219,7 @@ impl<'a> Container<'a> {
 /// The inputs of a reusable step can have several lines, so they pass through the engine's environment, where they mean nothing.
 fn is_input(action: &ContainerAction, name: &str) -> bool {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    action.extension.uses.is_some() && name.starts_with("INPUT_") && is_plain
+    action.setup.uses.is_some() && name.starts_with("INPUT_") && is_plain
 }
 
 fn mount_option(source: &str, target: &str, read_only: bool) -> Result<String, String> {
@@ -260,7 +260,7 @@ fn share_attempt_files(
     };
     let mut options = Vec::new();
     let mut written: Vec<fn(&Path) -> PathBuf> = vec![Launch::result, Launch::failed_items];
-    if let Some(script) = &action.extension.script {
+    if let Some(script) = &action.setup.script {
         options.push(option(&script::write(script, directory, inside)?, &Launch::script(inside), true)?);
         written.push(Launch::failed_line);
     }

@@ -12,8 +12,6 @@
 //! | `launcher/sandbox`, `launcher/collectable` | confine a program, and decide which files may be its artifacts |
 //! | `secrets/substitution` | encodes each value for its position |
 //! | `mask` | searches the output stream for secrets before it is split or truncated, and artifacts before they are stored |
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod action_runner;
 mod builtin;
@@ -55,7 +53,7 @@ use std::sync::Arc;
 pub use builtin::{Backups, BuiltinExecutor, Housekeeping, Reports};
 pub use callbacks::{CallbackMessage, CallbackResponse, CallbackStatus, Callbacks, end_of};
 pub use container::ContainerRules;
-pub use descriptors::raise_open_file_limit as take_all_descriptors;
+pub use descriptors::raise_open_file_limit;
 pub use egress::{Cidr, EgressRefused, EgressRule};
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executor, Executors};
 use escapement_domain::execution::failure::FailureClass;
@@ -78,10 +76,7 @@ pub use remote::{RemoteOutput, prepare_remote_container};
 pub use removal::remove as remove_tree;
 pub use rules::{EnvDeny, ProcessPolicy, ProcessRules};
 pub use script::{script_command, script_file};
-pub use secrets::{
-    IdTokenSource, SecretGuard, SecretSource, ValueReference, chooses_credential_host, value_references,
-    with_secrets,
-};
+pub use secrets::{IdTokenSource, SecretGuard, SecretSource, ValueReference, value_references, with_secrets};
 pub use secrets::{literal_credentials, secret_values};
 pub use tenant_threads::{run_for_tenant, turn_for_tenant};
 pub use umask::keep_files_private;

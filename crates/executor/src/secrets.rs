@@ -33,7 +33,7 @@ use super::failure;
 use super::mask::{Mask, SecretSearch};
 use place::Place;
 use substitution::{Refusal, Substitution};
-pub use values::{ValueReference, chooses_credential_host, value_references};
+pub use values::{ValueReference, value_references};
 
 /// The longest name of a file on Linux.
 const FILE_NAME_BYTES_MAX: usize = 255;
@@ -189,11 +189,11 @@ pub(crate) fn substitute(
             Action::Queue { .. } | Action::Builtin { .. } | Action::Workflow { .. } => {}
         }
         if let Some(mut workspace) = action.workspace().cloned() {
-            let mut checkout = action.extension().checkout.clone();
+            let mut checkout = action.setup().checkout.clone();
             substitution.apply_to_workspace(&mut workspace, checkout.as_deref_mut())?;
-            action.change_extension(|extension| {
-                extension.workspace = Some(workspace);
-                extension.checkout = checkout;
+            action.change_setup(|setup| {
+                setup.workspace = Some(workspace);
+                setup.checkout = checkout;
             });
         }
         let mut search = SecretSearch::default();
@@ -351,7 +351,7 @@ mod tests {
         program.env.insert("PGPASSWORD".into(), "hunter2".into());
         program.env.insert("DB".into(), "postgres://app:two%20words@db/app".into());
         let mut action = Action::Process(program);
-        action.change_extension(|it| {
+        action.change_setup(|it| {
             it.workspace.get_or_insert_default().git = Some("https://h/r?token=third".into());
         });
 
@@ -367,7 +367,7 @@ mod tests {
     #[test]
     fn the_user_of_a_repository_is_masked_only_before_its_host() {
         let mut action = Action::Process(ProcessAction::new("git"));
-        action.change_extension(|it| {
+        action.change_setup(|it| {
             it.workspace.get_or_insert_default().git = Some("https://acme@h:8/acme".into())
         });
         let order = order(action.clone());
@@ -417,7 +417,7 @@ mod tests {
         program.env.insert("DB".into(), "postgres://app:two%20words@db/app".into());
         program.artifacts = vec!["*".into()];
         let mut action = Action::Process(program);
-        action.change_extension(|it| it.secrets_in_artifacts = vec!["literal.MYSQL_PASSWORD".into()]);
+        action.change_setup(|it| it.secrets_in_artifacts = vec!["literal.MYSQL_PASSWORD".into()]);
         let order = order(action.clone());
         let used =
             substitute(&mut action, &order, &secrets(), &|_| Ok(()), &id_tokens()).expect("substituted");

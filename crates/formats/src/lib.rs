@@ -2,8 +2,6 @@
 //! glob patterns and the arguments of container engines.
 //!
 //! Does not contain: the meaning of any document, or I/O.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod container;
 pub mod csv;

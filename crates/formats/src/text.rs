@@ -1,15 +1,23 @@
 //! Decodes text files: UTF-8 with or without a byte-order mark, or UTF-16 with one, as Windows programs write
 //! it.
 
+use std::borrow::Cow;
 use std::io::{Error, ErrorKind, Read, Result};
 
-/// The byte-order mark in UTF-8.
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+use encoding_rs::UTF_8;
 
-/// Strips a leading byte-order mark.
+const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+/// Strips a leading byte-order mark from a format that must be UTF-8, such as JSON.
 #[must_use]
 pub fn strip_bom(text: &[u8]) -> &[u8] {
-    text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
+    text.strip_prefix(BYTE_ORDER_MARK.as_bytes()).unwrap_or(text)
+}
+
+/// Strips leading byte-order marks from text that another program has decoded, such as a string in a request.
+#[must_use]
+pub fn trim_bom(text: &str) -> &str {
+    text.trim_start_matches(BYTE_ORDER_MARK)
 }
 
 /// Decodes text.
@@ -17,16 +25,24 @@ pub fn strip_bom(text: &[u8]) -> &[u8] {
 /// # Errors
 /// [`ErrorKind::InvalidData`] if the bytes are not valid text.
 pub fn decode(bytes: &[u8]) -> Result<String> {
-    let wide = |from: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes[2..].chunks_exact(2).map(|pair| from([pair[0], pair[1]])).collect();
-        if bytes.len().is_multiple_of(2) { String::from_utf16(&units).ok() } else { None }
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] => wide(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => wide(u16::from_be_bytes),
-        _ => std::str::from_utf8(strip_bom(bytes)).ok().map(str::to_owned),
-    };
-    text.ok_or_else(|| Error::new(ErrorKind::InvalidData, "not valid UTF-8 text"))
+    // A byte-order mark overrides the encoding, and is removed.
+    let (text, _, has_errors) = UTF_8.decode(bytes);
+    if has_errors {
+        return Err(Error::new(ErrorKind::InvalidData, "not valid UTF-8 text"));
+    }
+    Ok(text.into_owned())
+}
+
+/// Decodes text, with U+FFFD in place of invalid bytes.
+#[must_use]
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
+}
+
+/// Converts valid text to UTF-8, and leaves other bytes to a caller that can repair them.
+#[must_use]
+pub fn utf8_or_raw(bytes: &[u8]) -> Vec<u8> {
+    decode(bytes).map_or_else(|_| strip_bom(bytes).to_vec(), String::into_bytes)
 }
 
 /// Reads to the end and decodes the text.
@@ -123,5 +139,12 @@ mod tests {
         for bytes in [&b"\xfc"[..], b"\xff\xfea", b"\xff\xfe\x00\xd8"] {
             assert_eq!(decode(bytes).expect_err("none").kind(), ErrorKind::InvalidData);
         }
+    }
+
+    #[test]
+    fn invalid_bytes_can_be_replaced_or_kept() {
+        assert_eq!(decode_lossy(b"\xef\xbb\xbfa\xfc"), "a\u{fffd}");
+        assert_eq!(utf8_or_raw(b"\xef\xbb\xbfa\xfc"), b"a\xfc");
+        assert_eq!(utf8_or_raw(b"\xff\xfea\0"), b"a");
     }
 }

@@ -1,8 +1,6 @@
 //! The HTTP server: it accepts connections, and serves [the API](escapement_api) and the dashboard.
 //!
 //! Does not contain: handlers or middleware. The tests of both are here, because they need the whole application.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod application;
 mod connection;

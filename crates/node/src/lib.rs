@@ -4,8 +4,6 @@
 //! the replicated log, and the loops that the leader runs.
 //!
 //! Does not contain: configuration files, HTTP, or signals.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod alerter;
 pub mod assembly;

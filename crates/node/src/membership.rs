@@ -11,7 +11,7 @@ use std::time::Duration;
 use escapement_actors::concurrency::join_few;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::host_samples::{AgedSamples, HostSample, HostSamples, SampleQuery};
-use escapement_actors::ports::{Clock, DiskUseExtension};
+use escapement_actors::ports::{Clock, OtherDiskUse};
 use escapement_domain::agent::{AgentId, node_host};
 use escapement_domain::codec::Since;
 use escapement_domain::collecting::CollectTree as _;
@@ -387,18 +387,18 @@ impl Cluster for NodeCluster {
         Box::pin(async move { query.await.into_iter().chain([(here, Some(own))]).collect_tree() })
     }
 
-    fn disk_extensions(&self) -> BoxFuture<'static, BTreeMap<NodeId, DiskUseExtension>> {
+    fn other_disk_use(&self) -> BoxFuture<'static, BTreeMap<NodeId, OtherDiskUse>> {
         let here = self.history_guard.node;
         let own = self.disk_space.disk().used_besides();
         let others = self.group.status().members.into_keys().map(NodeId).filter(|member| *member != here);
         let query = join_few(others.map(|member| {
             let transport = self.history_guard.transport.clone();
             async move {
-                match (PeerRequest::DiskExtension { since: Since })
+                match (PeerRequest::OtherDiskUse { since: Since })
                     .send(&*transport, member, DETAIL_TIMEOUT)
                     .await
                 {
-                    Some(Reply::DiskExtension { used, .. }) => Some((member, used)),
+                    Some(Reply::OtherDiskUse { used, .. }) => Some((member, used)),
                     _ => None,
                 }
             }

@@ -12,7 +12,7 @@ use escapement_actors::intent::{
 };
 use escapement_actors::output::OutputCursor;
 use escapement_actors::output::{OutputBatch, OutputPosition};
-use escapement_actors::ports::{ArtifactRange, ArtifactReadError, DiskUseExtension};
+use escapement_actors::ports::{ArtifactRange, ArtifactReadError, OtherDiskUse};
 use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::command::Report;
 use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
@@ -77,7 +77,7 @@ pub(crate) enum PeerRequest {
     /// To any node: its output of many attempts, whose tenant moves to another shard.
     OutputBatch { from: Vec<OutputPosition>, since: Since<22> },
     /// To any node: the disk usage that its disk status has no fields for.
-    DiskExtension { since: Since<25> },
+    OtherDiskUse { since: Since<25> },
     /// To any node: how much it has of each file.
     Extents { files: Vec<StoredFile>, is_read: bool, since: Since<25> },
     /// To any node: the files that it is to fetch and keep.
@@ -137,7 +137,7 @@ pub(crate) enum Reply {
     /// The output of many attempts.
     OutputBatch { batch: OutputBatch, since: Since<22> },
     /// The disk usage that the disk status has no fields for.
-    DiskExtension { used: DiskUseExtension, since: Since<25> },
+    OtherDiskUse { used: OtherDiskUse, since: Since<25> },
     /// How much the node has of each file, if it can tell.
     Extents { extents: Option<Vec<u32>>, since: Since<25> },
     /// Whether the files are on the node's disk.

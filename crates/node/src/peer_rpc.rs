@@ -139,8 +139,8 @@ impl PeerService for PeerRpcHandler {
                 PeerRequest::History { wanted } => Reply::History(HistoryStatus::here(&projections, wanted)),
                 PeerRequest::Damage { since } => Reply::Damage { warnings: projections.warnings(), since },
                 PeerRequest::Disk { .. } => Reply::Disk(DiskStatus::of(&disk_space)),
-                PeerRequest::DiskExtension { since } => {
-                    Reply::DiskExtension { used: disk_space.disk().used_besides(), since }
+                PeerRequest::OtherDiskUse { since } => {
+                    Reply::OtherDiskUse { used: disk_space.disk().used_besides(), since }
                 }
                 PeerRequest::Format { since } => Reply::Format { newest: newest_format, since },
                 PeerRequest::MasterKeys { since } => Reply::MasterKeys { keys: vault.key_ids(), since },

@@ -69,11 +69,6 @@ pub struct Agent {
     #[serde(default)]
     #[schema(required = true)]
     pub last_result: Option<AgentResult>,
-}
-
-/// Later fields of an [`Agent`]. A client reads both from the same JSON object.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct AgentExtension {
     /// When its drain ends automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drained_until: Option<String>,
@@ -200,6 +195,11 @@ impl From<AgentView> for Agent {
                 status: Status::from(last.status).into(),
                 finished_at: last.at.to_string(),
             }),
+            drained_until: None,
+            drain_reason: None,
+            load: None,
+            memory_free_bytes: None,
+            disk_free_bytes: None,
         }
     }
 }

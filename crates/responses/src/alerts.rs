@@ -2,7 +2,7 @@
 
 use escapement_domain::alert::AlertFinding;
 use escapement_domain::timestamp::Timestamp;
-use escapement_service::alerts::{AlertRule, AnyAlertRule, ResultRule};
+use escapement_service::alerts::{MetricRule, ResultRule};
 use escapement_service::notifications::input::TaskScope;
 use escapement_service::{AlertView, BacktestFinding};
 use serde::{Deserialize, Serialize};
@@ -40,11 +40,6 @@ pub struct Alert<Scope = TaskScope> {
     pub updated_by: String,
     /// The active alerts.
     pub raised: Vec<RaisedAlert>,
-}
-
-/// The fields of a rule on `result`, which [`Alert`] and its definition have gained since release 0.3.0.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct AlertExtension {
     /// For `result`, where it is required: a JSON Pointer to the number, such as `/bytes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pointer: Option<String>,
@@ -69,17 +64,6 @@ pub struct AlertExtension {
     /// For `duration`: judges each run instead of the median. A run that is unusually short for its task raises the alert.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub short: Option<bool>,
-}
-
-/// An alert rule with all of its fields.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct ExtendedAlert<Scope = TaskScope> {
-    /// Those of release 0.3.0.
-    #[serde(flatten)]
-    pub alert: Alert<Scope>,
-    /// The later ones.
-    #[serde(flatten)]
-    pub extension: AlertExtension,
 }
 
 /// An active alert.
@@ -135,14 +119,6 @@ fn ids(finding: &AlertFinding) -> (Option<String>, Option<String>) {
 impl From<AlertView> for Alert {
     fn from(view: AlertView) -> Self {
         let AlertView { name, rule, version, updated_at, updated_by, raised } = view;
-        let rule = AnyAlertRule::Metric(rule);
-        ExtendedAlert::from(AlertView { name, rule, version, updated_at, updated_by, raised }).alert
-    }
-}
-
-impl From<AlertView<AnyAlertRule>> for ExtendedAlert {
-    fn from(view: AlertView<AnyAlertRule>) -> Self {
-        let AlertView { name, rule, version, updated_at, updated_by, raised } = view;
         let raise = |(at, finding, task_name): (Timestamp, AlertFinding, Option<String>)| {
             let (task_id, execution_id) = ids(&finding);
             let reason = finding.reason.to_string();
@@ -151,14 +127,15 @@ impl From<AlertView<AnyAlertRule>> for ExtendedAlert {
         let metric = rule.metric();
         let result = rule.result();
 
-        let alert = Alert {
+        let of_result = result.filter(|it| !it.is_duration);
+        Self {
             name: name.to_string(),
             metric: rule.figure().into(),
             limit: rule.limit(),
             spreads: metric
                 .map(|it| it.spreads)
                 .or(result.map(|it| it.spreads))
-                .unwrap_or(AlertRule::DEFAULT_SPREADS),
+                .unwrap_or(MetricRule::DEFAULT_SPREADS),
             over: metric.map_or_else(|| ResultRule::WINDOW.into(), |it| it.over.to_string()),
             at_least: metric
                 .map(|it| it.at_least)
@@ -170,17 +147,14 @@ impl From<AlertView<AnyAlertRule>> for ExtendedAlert {
             updated_at: updated_at.to_string(),
             updated_by: updated_by.to_string(),
             raised: raised.into_iter().map(raise).collect(),
-        };
-        let extension = result.cloned().map(|rule| AlertExtension {
-            short: rule.is_on_short_runs().then_some(true),
-            within: rule.within.map(|within| within.to_string()),
-            pointer: Some(rule.pointer).filter(|_| !rule.is_duration),
-            step: rule.step,
-            above: rule.above.filter(|_| !rule.is_duration).map(Value::from),
-            below: rule.below.map(Value::from),
-            since: rule.since.map(|since| since.to_string()),
-        });
-        Self { alert, extension: extension.unwrap_or_default() }
+            pointer: of_result.map(|it| it.pointer.clone()),
+            step: result.and_then(|it| it.step.clone()),
+            above: of_result.and_then(|it| it.above.clone()).map(Value::from),
+            below: result.and_then(|it| it.below.clone()).map(Value::from),
+            since: result.and_then(|it| it.since).map(|since| since.to_string()),
+            within: result.and_then(|it| it.within).map(|within| within.to_string()),
+            short: result.is_some_and(ResultRule::is_on_short_runs).then_some(true),
+        }
     }
 }
 

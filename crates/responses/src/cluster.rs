@@ -1,6 +1,6 @@
 //! The cluster's members and leader.
 
-use escapement_actors::ports::{DiskUse, DiskUseExtension};
+use escapement_actors::ports::DiskUse;
 use escapement_service::cluster::configuration::Reloaded;
 use escapement_service::cluster::service::{ClusterStatus, DiskStatus, NodeStatus};
 use escapement_service::secrets::master_keys::MasterKeyStatus;
@@ -122,11 +122,6 @@ pub struct Disk {
     pub read_models: u64,
     /// Size of the captured output of attempts.
     pub output: u64,
-}
-
-/// Later fields of a [`Disk`]. A client reads both from the same JSON object.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct DiskExtension {
     /// Size of the workspaces of runs. Only in the response of `get_cluster_status`, and absent for a node of 0.4.0 or earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -151,12 +146,6 @@ pub struct NodeHandover {
     pub next_cursor: Option<String>,
     /// In the last part: the files that the removal would lose, and the agents that it would strand.
     pub warnings: Vec<String>,
-}
-
-impl From<DiskUseExtension> for DiskExtension {
-    fn from(DiskUseExtension { workspaces, other }: DiskUseExtension) -> Self {
-        Self { workspaces: Some(workspaces), other: Some(other) }
-    }
 }
 
 /// The result of a configuration reload.
@@ -249,6 +238,6 @@ impl Node {
 impl From<DiskStatus> for Disk {
     fn from(DiskStatus { used, free, .. }: DiskStatus) -> Self {
         let DiskUse { raft_log, snapshots, event_log, read_models, output } = used;
-        Self { free, raft_log, snapshots, event_log, read_models, output }
+        Self { free, raft_log, snapshots, event_log, read_models, output, workspaces: None, other: None }
     }
 }

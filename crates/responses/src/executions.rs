@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::{Occurrence, Status as DomainStatus};
+use escapement_domain::sparse_box::Sparse as _;
 use escapement_domain::task::parameter_kinds::concealed;
 use escapement_formats::string_enum;
 use escapement_service::access::ScopedNames;
 use escapement_service::executions::service::{ExecutionCounts, OpenExecutionState};
 use escapement_service::read_models::{AttemptRow, AttemptWorker, ExecutionRow, OutputLine};
+use escapement_service::workflows::step_summary::StepSummary;
 use escapement_service::{ExternalWorkerView, WorkerView};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -133,6 +135,58 @@ pub struct Execution {
     pub log_index: u64,
     /// The request that the execution originates from.
     pub correlation_id: String,
+    /// The key with which it was started. Absent in leases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// The end of the delay with which it was started. Absent in leases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delayed_until: Option<String>,
+    /// For a manual start with options, also for a date or in a rerun: who started, joined or last retried it. Absent in leases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub requesters: Vec<String>,
+    /// Why it may run despite enforced calendars. Absent in leases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub override_calendar: Option<String>,
+    /// The hosts to which `on` narrowed its start. Absent in steps and leases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub narrowed_to: Vec<String>,
+    /// Present and true if the run is extra, so that it counts for no verdict, join, wait, watermark or incident. Absent in steps
+    /// and leases.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub extra: bool,
+    /// The business date for which the run works, if its start has recorded one. Absent in steps and leases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub business_date: Option<String>,
+    /// For a step of a task with `order: by_host`: the host on whose behalf it runs. `host` is where it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout_host: Option<String>,
+    /// In the response to a start with options: whether it was already waiting with that key, so that no job was added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joined: Option<bool>,
+    /// For a successful run of a workflow: its steps that were skipped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped_steps: Vec<String>,
+    /// For a successful run of a workflow: its steps that failed with `allow_failure`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_steps: Vec<String>,
+    /// For a successful run: the pointers that parameters read from `/previous/result`, and that its result lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_watermarks: Vec<String>,
+    /// If `task_name` is null: the name that the task had when it last ran, while that definition's event is retained.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_task_name: Option<String>,
+    /// In the response to a start: what its requester should know, with the remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// The member that its latest attempt got of each pool that has members. A step also uses those of its run.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub members: BTreeMap<String, String>,
+    /// While its program runs: the CPU time so far, from a sample that is a few seconds old. Absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running_cpu_seconds: Option<f64>,
+    /// While its program runs: the memory of all its processes in that sample. Absent in lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub running_memory_bytes: Option<u64>,
 }
 
 /// One attempt.
@@ -384,7 +438,15 @@ impl Execution {
             .map_or_else(|| self.task_label().to_owned(), |number| format!("{}#{number}", self.task_label()))
     }
 
-    /// Converts a stored execution. `open` is its queue state, unless it has ended.
+    /// What a successful run left undone, if anything.
+    #[must_use]
+    pub fn step_summary(&self) -> Option<String> {
+        let mut summary = StepSummary::new(self.skipped_steps.clone(), self.failed_steps.clone());
+        summary.missing_watermarks.clone_from(&self.missing_watermarks);
+        summary.text()
+    }
+
+    /// Converts a stored execution as a lease shows it. `open` is its queue state, unless it has ended.
     pub fn of(
         row: &ExecutionRow,
         names: ScopedNames<'_>,
@@ -438,7 +500,49 @@ impl Execution {
             waiting_for: open.and_then(|open| open.waiting_for),
             log_index: row.log_index,
             correlation_id: row.correlation(),
+            key: None,
+            delayed_until: None,
+            requesters: Vec::new(),
+            override_calendar: None,
+            narrowed_to: Vec::new(),
+            extra: false,
+            business_date: None,
+            rollout_host: None,
+            joined: None,
+            skipped_steps: Vec::new(),
+            failed_steps: Vec::new(),
+            missing_watermarks: Vec::new(),
+            deleted_task_name: None,
+            warnings: Vec::new(),
+            members: BTreeMap::new(),
+            running_cpu_seconds: None,
+            running_memory_bytes: None,
         }
+    }
+
+    /// Adds the options of its start, which leases omit.
+    #[must_use]
+    pub fn with_options(mut self, row: &ExecutionRow) -> Self {
+        let options = row.options();
+        self.key = options.key.as_deref().map(str::to_owned);
+        self.delayed_until = row.delayed_until().map(|until| until.to_string());
+        self.override_calendar = options.override_reason.as_deref().map(str::to_owned);
+        self.rollout_host = options.rollout_host.as_deref().map(str::to_owned);
+        let members = options.members.iter().flat_map(|members| members.iter());
+        self.members = members.map(|(pool, member)| (pool.to_string(), member.to_string())).collect_tree();
+        if let Some(hosts) = options.hosts.as_ref().filter(|_| !row.id.is_step()) {
+            self.narrowed_to = hosts.iter().map(ToString::to_string).collect();
+        }
+        if !row.id.is_step() {
+            let role = row.role();
+            self.extra = !role.is_regular();
+            self.business_date = role.dates.map(|dates| dates.business.to_string());
+        }
+        if !options.is_none() && matches!(row.occurrence, Occurrence::Manual(_) | Occurrence::Backfill { .. })
+        {
+            self.requesters = row.requesters().into_iter().map(str::to_owned).collect();
+        }
+        self
     }
 }
 

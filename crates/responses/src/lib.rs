@@ -6,8 +6,6 @@
 //! Invariant: a response of an older or newer release can be deserialized. Unknown fields are ignored, an
 //! enum field is an [`OpenEnum`], and a field that is added later is an `Option` or has `#[serde(default)]`.
 //! Does not contain: HTTP, or request bodies, which are declared next to their validation.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod access;
 pub mod agents;
@@ -19,7 +17,6 @@ pub mod causes;
 pub mod changes;
 pub mod cluster;
 pub mod delays;
-pub mod execution_extension;
 pub mod executions;
 pub mod failure_groups;
 pub mod holds;

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use escapement_service::access::input::SecretScope;
-use escapement_service::limits::gate_input::PoolCapacity;
 use escapement_service::limits::quota_input::QuotaBounds;
 use escapement_service::schedules::occurrence_input::Deed;
 use serde::{Deserialize, Deserializer};
@@ -150,12 +149,6 @@ pub struct ChannelFields {
     pub program: Option<String>,
     pub queue: Option<String>,
     pub event: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(remote = "PoolCapacity")]
-pub(crate) struct PoolCapacityFields {
-    capacity: u32,
 }
 
 #[derive(Deserialize)]

@@ -1,10 +1,9 @@
 //! Response types for external workers.
 
 use escapement_domain::identifier::ExecutionId;
-use escapement_service::access::ScopedNames;
-use escapement_service::executions::service::OpenExecutionState;
+use escapement_service::read_models::ExecutionRow;
 use escapement_service::workers::exchange::ReportOutcome;
-use escapement_service::workers::leasing::{Job, LeaseExtension as Extension, LeasedExecution};
+use escapement_service::workers::leasing::{Job, LeaseRenewal};
 use escapement_telemetry::{SpanId, TraceId};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -34,11 +33,20 @@ pub struct Leased {
     pub lease_ms: u64,
     /// The attempt's W3C trace context, to use as the parent of the worker's spans.
     pub traceparent: String,
+    /// The headers of its start, or of its run. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<std::collections::BTreeMap<String, String>>, nullable = false)]
+    pub headers: Option<Box<RawValue>>,
+    /// The parameters that are not merely defaults, and that its task still declares. A worker that does not know one of them
+    /// hands the job back. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub explicit_parameters: Vec<String>,
 }
 
 /// The response to a heartbeat.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub struct LeaseExtension {
+#[schema(as = LeaseExtension)]
+pub struct RenewedLease {
     /// When the lease now expires, by the cluster's clock.
     pub lease_until: String,
     /// The lease duration in milliseconds from when the heartbeat was sent.
@@ -178,7 +186,7 @@ pub struct ReportResult {
     pub output: Option<StoredOutput>,
     /// The response to its heartbeat.
     #[schema(required = true)]
-    pub heartbeat: Option<LeaseExtension>,
+    pub heartbeat: Option<RenewedLease>,
     /// Whether its completion was recorded. If not, and there is no error, send the output again from `stored`.
     pub completed: bool,
     /// Why a part failed. The later parts had no effect.
@@ -193,7 +201,7 @@ impl ReportResult {
         Self {
             id: outcome.id.to_string(),
             output: outcome.stored.map(|stored| StoredOutput { stored }),
-            heartbeat: outcome.extension.map(LeaseExtension::from),
+            heartbeat: outcome.renewal.map(RenewedLease::from),
             completed: outcome.is_completed,
             error,
         }
@@ -220,25 +228,21 @@ impl ReportError {
 }
 
 impl Leased {
-    /// Converts a lease. The other arguments are those of [`Execution::of`].
-    pub fn of(
-        leased: &LeasedExecution,
-        names: ScopedNames<'_>,
-        task_name: Option<String>,
-        open: Option<OpenExecutionState>,
-    ) -> Self {
-        let row = &leased.row;
-        let attempt = SpanId::of_attempt(leased.row.id, leased.row.attempt);
-        let mut execution = Execution::of(row, names, task_name, open);
-        execution.parameters = leased.parameters.as_deref().and_then(escapement_formats::json::raw);
+    /// Converts a job, whose `row` is converted already to `execution`.
+    #[must_use]
+    pub fn of(job: Job, row: &ExecutionRow, mut execution: Execution) -> Self {
+        let raw = escapement_formats::json::raw;
+        execution.parameters = job.parameters.as_deref().and_then(raw);
         Self {
-            traceparent: TraceId::of(&row.correlation()).traceparent(attempt),
             timer_key: execution.timer_key.take(),
             execution,
-            payload: leased.payload.as_deref().and_then(escapement_formats::json::raw),
-            lease_token: leased.token.to_string(),
-            lease_until: leased.until.to_string(),
-            lease_ms: leased.holds.0,
+            payload: job.payload.as_deref().and_then(raw),
+            lease_token: job.token.to_string(),
+            lease_until: job.until.to_string(),
+            lease_ms: job.holds.0,
+            traceparent: TraceId::of(&row.correlation()).traceparent(SpanId::of_attempt(row.id, row.attempt)),
+            headers: job.headers.as_deref().and_then(raw),
+            explicit_parameters: job.explicit_parameters,
         }
     }
 }
@@ -253,20 +257,32 @@ impl<'de> Deserialize<'de> for Leased {
             lease_until: String,
             lease_ms: u64,
             traceparent: String,
+            headers: Option<Box<RawValue>>,
+            #[serde(default)]
+            explicit_parameters: Vec<String>,
         }
 
         let object = Box::<RawValue>::deserialize(deserializer)?;
         let mut execution: Execution = serde_json::from_str(object.get()).map_err(D::Error::custom)?;
-        let Lease { payload, lease_token, lease_until, lease_ms, traceparent } =
+        let Lease { payload, lease_token, lease_until, lease_ms, traceparent, headers, explicit_parameters } =
             serde_json::from_str(object.get()).map_err(D::Error::custom)?;
         let timer_key = execution.timer_key.take();
-        Ok(Self { execution, timer_key, payload, lease_token, lease_until, lease_ms, traceparent })
+        Ok(Self {
+            execution,
+            timer_key,
+            payload,
+            lease_token,
+            lease_until,
+            lease_ms,
+            traceparent,
+            headers,
+            explicit_parameters,
+        })
     }
 }
 
-impl From<Extension> for LeaseExtension {
-    fn from(extension: Extension) -> Self {
-        let Extension { holds, until, cancel } = extension;
+impl From<LeaseRenewal> for RenewedLease {
+    fn from(LeaseRenewal { holds, until, cancel }: LeaseRenewal) -> Self {
         Self { lease_until: until.to_string(), lease_ms: holds.0, cancel }
     }
 }

@@ -261,9 +261,11 @@ impl Keys {
         }
         let mut spellings = vec![secret, contents.trim_ascii_end(), contents];
         spellings.dedup();
-        let key = |secret| VerifyingKey::new(DecodingKey::from_secret(secret), vec![Algorithm::HS256]);
-        let verifying: Vec<VerifyingKey> = spellings.into_iter().map(key).collect();
-        let signing = SigningKey::new(EncodingKey::from_secret(secret), Algorithm::HS256, secret);
+        // Only an empty spelling has no key.
+        let keys = spellings.into_iter().filter_map(|spelling| DecodingKey::from_secret(spelling).ok());
+        let verifying = Vec::from_iter(keys.map(|key| VerifyingKey::new(key, vec![Algorithm::HS256])));
+        let key = EncodingKey::from_secret(secret).map_err(|_| InvalidKey::ShortSecret(0))?;
+        let signing = SigningKey::new(key, Algorithm::HS256, secret);
         Ok(Self::new(verifying, Some(signing)))
     }
 

@@ -4,8 +4,6 @@
 //! Invariants: a token's algorithm is determined by the type of the verifying key, never by the token. A
 //! token without an expiry, tenant or subject is rejected. An error reveals only what the client can fix.
 //! Does not contain: HTTP, or key sources other than files.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod address;
 pub mod agent_credentials;
@@ -45,7 +43,10 @@ pub use permission::{CustomRole, CustomRoles, Denied, Permission, Role};
 pub use reference::{Reference, is_secret_name, references, secrets_named};
 pub use secret_file::{create_secret, random_secret, write_secret};
 pub use session_cookie::SessionKey;
-pub use tls::{CertificateFiles, Identity, PeerTls, TlsError, api_server_config, certificates};
+pub use tls::{
+    CertificateFiles, Identity, PeerTls, TlsError, api_server_config, certificates, install_tls_provider,
+    tls_provider,
+};
 pub use token::{Claims, MintError, Principal, SUBJECT_BYTES_MAX, TokenError, VerifiedToken, bearer};
 pub use vault::{InvalidMasterKeys, KeyId, Vault, VaultError};
 pub use wrapped_key::{WrappedKeys, WrappedKeysError};

@@ -111,23 +111,8 @@ impl OpenId {
     /// The scopes that are requested unless others are configured.
     pub const DEFAULT_SCOPES: [&str; 3] = ["openid", "profile", "email"];
 
-    /// Validates an ID token (OpenID Connect Core 1.0, 3.1.3.7) and returns its user. The token must be
+    /// Validates an ID token (OpenID Connect Core 1.0, 3.1.3.7) and returns its claims. The token must be
     /// signed by one of `keys` and have this `nonce`.
-    ///
-    /// # Errors
-    /// [`OidcUserError`].
-    pub fn verify_id_token(
-        &self,
-        keys: &Keys,
-        token: &str,
-        nonce: &str,
-        custom: &CustomRoles,
-        now: Timestamp,
-    ) -> Result<OidcUser, OidcUserError> {
-        self.user_of(&self.verified_claims(keys, token, nonce, now)?, custom)
-    }
-
-    /// Validates an ID token as [`OpenId::verify_id_token`] does, and returns its claims.
     ///
     /// # Errors
     /// [`OidcUserError::Token`] and [`OidcUserError::Nonce`].
@@ -253,11 +238,11 @@ mod tests {
         });
         let (Value::Object(all), Value::Object(changed)) = (&mut claims, changed) else { panic!("objects") };
         all.extend(changed);
-        let key = EncodingKey::from_secret(SECRET);
+        let key = EncodingKey::from_secret(SECRET).expect("not empty");
         crate::install_jwt_provider();
         let token = jsonwebtoken::encode(&Header::default(), &claims, &key).expect("signs");
         let keys = Keys::from_bytes(SECRET).expect("a key");
-        provider.verify_id_token(&keys, &token, "n", &CustomRoles::default(), NOW)
+        provider.user_of(&provider.verified_claims(&keys, &token, "n", NOW)?, &CustomRoles::default())
     }
 
     #[test]

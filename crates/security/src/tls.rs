@@ -60,8 +60,16 @@ impl fmt::Debug for Identity {
     }
 }
 
-fn provider() -> Arc<CryptoProvider> {
+/// The algorithms of every TLS connection.
+#[must_use]
+#[expect(deprecated, reason = "`ring` is the program's only cryptography")]
+pub fn tls_provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
+}
+
+/// Makes [`tls_provider`] the default, for the libraries that take no provider. Further calls have no effect.
+pub fn install_tls_provider() {
+    let _ = Arc::unwrap_or_clone(tls_provider()).install_default();
 }
 
 /// The certificates in a file, at least one.
@@ -85,7 +93,7 @@ impl CertificateFiles {
         let chain = certificates(&self.certificate)?;
         let key = PrivateKeyDer::from_pem_file(&self.key)
             .map_err(|error| refused(&self.key)(format!("the file contains no PEM private key: {error}")))?;
-        let made = CertifiedKey::from_der(chain, key, &provider());
+        let made = CertifiedKey::from_der(chain, key, &tls_provider());
         made.map(Arc::new)
             .map_err(|error| refused(&self.key)(format!("the key does not match the certificate: {error}")))
     }
@@ -152,7 +160,7 @@ impl ResolvesClientCert for CertificateResolver {
 /// [`TlsError`] if rustls rejects the configuration.
 pub fn api_server_config(identity: &Arc<Identity>) -> Result<ServerConfig, TlsError> {
     let to_error = |error: rustls::Error| refused(identity.file())(error.to_string());
-    let builder = ServerConfig::builder_with_provider(provider());
+    let builder = ServerConfig::builder_with_provider(tls_provider());
     let builder = builder.with_safe_default_protocol_versions().map_err(to_error)?;
     Ok(builder.with_no_client_auth().with_cert_resolver(Arc::new(CertificateResolver(identity.clone()))))
 }
@@ -228,15 +236,15 @@ impl Trust {
         }
         let roots = Arc::new(roots);
         let resolver = Arc::new(CertificateResolver(identity.clone()));
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build();
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), tls_provider()).build();
         let verifier = verifier.map_err(|error| invalid(error.to_string()))?;
         let versions = |error: rustls::Error| invalid(error.to_string());
-        let server = ServerConfig::builder_with_provider(provider())
+        let server = ServerConfig::builder_with_provider(tls_provider())
             .with_safe_default_protocol_versions()
             .map_err(versions)?
             .with_client_cert_verifier(verifier.clone())
             .with_cert_resolver(resolver.clone());
-        let client = ClientConfig::builder_with_provider(provider())
+        let client = ClientConfig::builder_with_provider(tls_provider())
             .with_safe_default_protocol_versions()
             .map_err(versions)?
             .with_root_certificates(roots)

@@ -407,7 +407,7 @@ mod tests {
 
     /// Verifies a correctly signed token with these claims.
     fn verify(claims: &serde_json::Value) -> Result<Principal, TokenError> {
-        let key = jsonwebtoken::EncodingKey::from_secret(SECRET);
+        let key = jsonwebtoken::EncodingKey::from_secret(SECRET).expect("not empty");
         crate::install_jwt_provider();
         let token = jsonwebtoken::encode(&jsonwebtoken::Header::default(), claims, &key).expect("signs");
         keys().verify(&token, NOW)
@@ -429,7 +429,7 @@ mod tests {
         let sign = |aud: serde_json::Value| {
             let claims = serde_json::json!({ "sub": "ada", "tenant": "acme", "roles": [], "exp": NOW.0 / 1_000 + 60,
                                              "iss": "https://id.example", "aud": aud });
-            let key = jsonwebtoken::EncodingKey::from_secret(SECRET);
+            let key = jsonwebtoken::EncodingKey::from_secret(SECRET).expect("not empty");
             crate::install_jwt_provider();
             jsonwebtoken::encode(&jsonwebtoken::Header::default(), &claims, &key).expect("signs")
         };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use escapement_actors::intent::SubmitError;
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 
 use super::Service;
 use super::caller::Consistency;
@@ -23,7 +23,7 @@ impl Service {
     pub(crate) async fn await_readable(&self, consistency: Consistency) -> Result<u64, ServiceError> {
         match consistency {
             Consistency::Local => Ok(self.deps.machine.applied()),
-            Consistency::Linearizable if planted::has(Bug::StaleRead) => Ok(self.deps.machine.applied()),
+            Consistency::Linearizable if Bug::StaleRead.is_planted() => Ok(self.deps.machine.applied()),
             Consistency::Linearizable => self.barrier().await,
         }
     }

@@ -89,6 +89,8 @@ pub enum ServiceError {
     NotTaken {
         /// Why.
         reason: String,
+        /// Whether the remedy is to change `email.server`.
+        is_mail_server_setting: bool,
     },
     /// There is no such tenant.
     #[error("there is no such tenant")]

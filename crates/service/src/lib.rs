@@ -35,8 +35,6 @@
 //! | `shards` | the link between clusters, the directory of tenants, moves, exports and imports |
 //! | `audit` | events, hash chains, legal holds |
 //! | `cluster` | membership, configuration, backups |
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod access;
 pub mod agents;

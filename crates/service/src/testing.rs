@@ -45,7 +45,7 @@ use tokio::sync::watch;
 use self::files::{MemoryArtifacts, OutputsWithArtifacts};
 use super::{Caller, Consistency, Service, ServiceDependencies, ServiceError};
 use crate::cluster::service::{Cluster, ClusterError, ClusterStatus, NodeStatus};
-use crate::notifications::{Channel, DeliveryError, Message, Messenger};
+use crate::notifications::{Channel, DeliveryFailure, Message, Messenger};
 use crate::workers::callbacks::CallbackRouter;
 
 /// 2026-03-01T12:00:00Z, when every test begins.
@@ -57,6 +57,7 @@ const WORKER: (NodeId, Incarnation) = (NodeId(1), Incarnation(11));
 /// The state of the connection to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderLink {
+    /// Requests reach the leader.
     Open,
     /// There is no leader.
     Closed,
@@ -222,7 +223,9 @@ impl CallbackRouter for NoTargets {
 /// A single-node cluster that records the changes requested of it.
 #[derive(Default)]
 pub struct TestCluster {
+    /// The changes of the cluster that were requested.
     pub told: Mutex<Vec<String>>,
+    /// The error with which it responds to them.
     pub refuse: Mutex<Option<ClusterError>>,
     /// The API addresses of further nodes.
     pub others: Mutex<Vec<String>>,
@@ -300,25 +303,33 @@ pub struct TestOutputs {
 /// Records sent messages, and rejects them while `refuses` is set.
 #[derive(Default)]
 pub struct TestMessenger {
+    /// The messages that were sent.
     pub sent: Mutex<Vec<Message>>,
-    pub refuses: Mutex<Option<&'static str>>,
+    /// The failure with which it responds to them.
+    pub refuses: Mutex<Option<DeliveryFailure>>,
 }
 
 impl Messenger for TestMessenger {
-    fn send(&self, _: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryError>> {
+    fn attempt(&self, _: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryFailure>> {
         self.sent.lock().push(message);
-        let refused = self.refuses.lock().map(|reason| DeliveryError(reason.to_owned()));
+        let refused = self.refuses.lock().clone();
         async move { refused.map_or(Ok(()), Err) }.boxed()
     }
 }
 
 /// See the [module](self).
 pub struct TestNode {
+    /// The service under test.
     pub service: Service,
+    /// Its replicated state.
     pub machine: Arc<Machine>,
+    /// Its read models.
     pub projections: Projections,
+    /// Its stand-in for the Raft group.
     pub cluster: Arc<TestCluster>,
+    /// Its stand-in for captured output.
     pub outputs: Arc<TestOutputs>,
+    /// Its stand-in for the channels of notifications.
     pub messages: Arc<TestMessenger>,
     clock: Arc<TestClock>,
     own_clock: Arc<OwnClock>,
@@ -424,12 +435,14 @@ impl TestNode {
         }
     }
 
+    /// Chooses whether requests reach the leader.
     pub fn set_leader_link(&self, link: LeaderLink) {
         *self.link.lock() = link;
         let leader = (link != LeaderLink::Closed).then_some(NodeId(1));
         self.log.leadership.send_replace(Leadership { term: 1, leader, leading: leader.is_some() });
     }
 
+    /// Moves the clock forward.
     pub fn advance(&self, millis: i64) {
         self.clock.0.fetch_add(millis, Ordering::SeqCst);
     }
@@ -439,6 +452,7 @@ impl TestNode {
         self.own_clock.ahead.store(millis, Ordering::SeqCst);
     }
 
+    /// Applies a request as the scheduler.
     pub fn scheduler(&self, request: Request) -> CommandResponse {
         self.log
             .append(Command { stamp: self.clock.now().into(), origin: Origin::Scheduler, request }.encode())
@@ -561,10 +575,12 @@ impl TestNode {
         self.scheduler(Request::Report(Report { node, incarnation, sequence, results: vec![result] }));
     }
 
+    /// Ends a running attempt with a success.
     pub fn succeed(&self, execution: ExecutionId) {
         self.end(execution, AttemptOutcome::Succeeded(Some(Sealed::in_clear(br#"{"passed":7}"#.to_vec()))));
     }
 
+    /// Ends a running attempt with a failure.
     pub fn fail(&self, execution: ExecutionId) {
         self.end(execution, AttemptOutcome::Failed(Failure::new("exit code 1")));
     }

@@ -35,7 +35,7 @@ async fn a_client_without_http_creates_runs_and_reads() {
     node.worker(Programs::Any);
     let ada = caller("ada", "acme", &[Role::Editor]);
     let task = node.service.task_service().create_task(&ada, noop(&node.service)).await.expect("created");
-    let run = node.service.task_service().run_task(&ada, task.id).await.expect("started");
+    let run = node.service.task_service().start_job(&ada, task.id, None).await.expect("started").first;
     node.succeed(run.id);
     let ended = node.service.execution_service().execution(&ada, run.id).await.expect("it exists");
     assert_eq!(ended.status, Status::Succeeded);
@@ -69,7 +69,7 @@ async fn an_execution_of_a_deleted_task_requires_an_operator() {
     node.worker(Programs::Any);
     let ada = caller("ada", "acme", &[Role::Editor]);
     let task = node.service.task_service().create_task(&ada, noop(&node.service)).await.expect("created");
-    let run = node.service.task_service().run_task(&ada, task.id).await.expect("started");
+    let run = node.service.task_service().start_job(&ada, task.id, None).await.expect("started").first;
     node.service.task_service().delete_task(&ada, task.id, None).await.expect("deleted");
     let refused = node.service.execution_service().cancel_execution(&ada, run.id).await.expect_err("refused");
     assert!(matches!(refused, ServiceError::Denied(_)), "{refused}");
@@ -223,7 +223,7 @@ async fn a_label_key_cannot_change_run_or_delete_a_task_without_its_label() {
     key.idempotency = Some(Idempotency { key: "once".into(), digest: [0; 32] });
     let results = [
         service.task_service().update_task(&key, task, None, noop(service)).await.map(drop),
-        service.task_service().run_task(&key, task).await.map(drop),
+        service.task_service().start_job(&key, task, None).await.map(drop),
         service.task_service().delete_task(&key, task, None).await,
     ];
     assert!(results.iter().all(|result| matches!(result, Err(ServiceError::NoSuchTask))), "{results:?}");

@@ -5,8 +5,6 @@
 //!
 //! Invariants: a password is sent only over TLS, unless the URL turns TLS off. After a failed TLS handshake nothing
 //! is sent, and the session is not repeated without TLS. No error contains the URL.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 pub mod headers;
 
@@ -57,18 +55,28 @@ pub struct SmtpError {
     pub message: String,
     /// Whether another attempt would fail too.
     pub is_permanent: bool,
+    /// Whether the remedy is to change [`Profile::server_setting`].
+    pub is_server_setting: bool,
 }
 
 impl SmtpError {
+    fn new(message: String, is_permanent: bool) -> Self {
+        Self { message, is_permanent, is_server_setting: false }
+    }
+
     fn temporary(message: String) -> Self {
-        Self { message, is_permanent: false }
+        Self::new(message, false)
+    }
+
+    fn of_server_setting(message: String) -> Self {
+        Self { is_server_setting: true, ..Self::temporary(message) }
     }
 }
 
 /// A reply in the 5xx range is permanent (RFC 5321, 4.2.1).
 impl From<Error> for SmtpError {
     fn from(error: Error) -> Self {
-        Self { message: format!("the mail server: {error}"), is_permanent: error.is_permanent() }
+        Self::new(format!("the mail server: {error}"), error.is_permanent())
     }
 }
 
@@ -217,6 +225,7 @@ impl SmtpClient {
                 // lettre reports a failed handshake as an ordinary connection error.
                 if error.message.contains("invalid peer certificate") {
                     error.message = format!("{}. {certificate_advice}", error.message);
+                    error.is_server_setting = true;
                 }
                 error
             })?;
@@ -226,7 +235,7 @@ impl SmtpClient {
             Encryption::Opportunistic => connection.can_starttls(),
             Encryption::Required if connection.can_starttls() => true,
             Encryption::Required => {
-                return Err(SmtpError::temporary(format!(
+                return Err(SmtpError::of_server_setting(format!(
                     "the mail server does not offer STARTTLS, so nothing was sent. Enable TLS on the server, or set \
                      `?tls=off` in {server_setting} to send the mail and any password in clear text"
                 )));
@@ -234,7 +243,7 @@ impl SmtpClient {
         };
         if starts_tls {
             let failed = |error| {
-                SmtpError::temporary(format!(
+                SmtpError::of_server_setting(format!(
                     "STARTTLS with the mail server failed: {error}. {certificate_advice}. `?tls=off` sends without encryption"
                 ))
             };
@@ -257,7 +266,7 @@ pub struct Session {
 impl Session {
     async fn log_in(&mut self, credentials: &Credentials) -> Result<(), SmtpError> {
         if self.connection.server_info().get_auth_mechanism(DEFAULT_MECHANISMS).is_none() {
-            return Err(SmtpError::temporary(format!(
+            return Err(SmtpError::of_server_setting(format!(
                 "the mail server offers neither AUTH PLAIN nor AUTH LOGIN. If it needs no login, remove the user and \
                  the password from {}",
                 self.profile.server_setting
@@ -290,16 +299,14 @@ impl Session {
         for recipient in to {
             let address = &recipient.email;
             if !offers_utf8 && !is_ascii(address) {
-                self.refused
-                    .push(SmtpError { message: format!("{address}: {NEEDS_UTF8}"), is_permanent: true });
+                self.refused.push(SmtpError::new(format!("{address}: {NEEDS_UTF8}"), true));
                 continue;
             }
             let command = self.connection.command(Rcpt::new(address.clone(), Vec::new()));
             match within(command_timeout, "RCPT TO", command).await? {
                 Ok(_) => self.accepted.push(recipient),
                 Err(error) if error.status().is_some() => {
-                    let message = format!("{address}: {error}");
-                    self.refused.push(SmtpError { message, is_permanent: error.is_permanent() });
+                    self.refused.push(SmtpError::new(format!("{address}: {error}"), error.is_permanent()));
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -321,7 +328,7 @@ impl Session {
         }
         let reasons: Vec<&str> = self.refused.iter().map(|refusal| refusal.message.as_str()).collect();
         let is_permanent = self.refused.iter().all(|refusal| refusal.is_permanent);
-        Some(SmtpError { message: format!("the mail server refused {}", reasons.join("; ")), is_permanent })
+        Some(SmtpError::new(format!("the mail server refused {}", reasons.join("; ")), is_permanent))
     }
 
     /// Sends the encoded mail to the accepted recipients, and returns once the server has confirmed it.

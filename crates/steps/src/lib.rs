@@ -15,7 +15,6 @@ use attempt::{Attempt, Failure};
 use inputs::Inputs;
 
 /// Runs the step with this name as the whole process.
-#[must_use]
 pub fn run(name: &str) -> ExitCode {
     let step: fn(&Inputs, &Attempt) -> Result<(), Failure> = match name {
         "copy" => copy::run,

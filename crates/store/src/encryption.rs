@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use escapement_actors::ports::Entropy;
-use escapement_domain::capability::Capability;
 use escapement_formats::text;
 use escapement_security::{DataKeyManager, DataKeys, Vault, WrappedKeys, WrappedKeysError, random_secret};
 use parking_lot::Mutex;
@@ -20,7 +19,6 @@ use super::key_copies;
 
 /// The file in a data directory that holds its keys.
 pub(crate) const DATA_KEY: &str = "data.key";
-pub const ENCRYPTED_SINCE: u8 = Capability::Encryption.since();
 
 /// The comment at the start of the file.
 const EXPLANATION: &str = "\

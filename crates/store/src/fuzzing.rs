@@ -34,5 +34,11 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let frame = [head.as_flattened(), &batch].concat();
     let rows = vec![(0_usize, KEY, b"value".as_slice()), (3, b"s".as_slice(), b"value".as_slice())];
     let leaf = bincode::encode_to_vec(rows, config).expect("encodable");
-    vec![batch, frame, lz4_flex::compress_prepend_size(&leaf), leaf, encode_plain_record(TREE, KEY, b"value")]
+    vec![
+        batch,
+        frame,
+        lz4_flex::block::compress_prepend_size(&leaf),
+        leaf,
+        encode_plain_record(TREE, KEY, b"value"),
+    ]
 }

@@ -193,8 +193,12 @@ impl Leaves<'_> {
             .collect();
         let mut content = Vec::with_capacity(2 * leaf_bytes(self.name));
         bincode::encode_into_std_write(packed, &mut content, config::standard()).map_err(io::Error::other)?;
-        let record =
-            write_record(self.cipher, self.name, rows[0].0, lz4_flex::compress_prepend_size(&content))?;
+        let record = write_record(
+            self.cipher,
+            self.name,
+            rows[0].0,
+            lz4_flex::block::compress_prepend_size(&content),
+        )?;
         Ok([&[COMPRESSED], record.as_slice()].concat())
     }
 }

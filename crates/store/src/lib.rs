@@ -5,8 +5,6 @@
 //! is durable; a record that fails its checksum is never skipped, but is an error that names its tree and
 //! key; nothing is written after the first failed write or sync. Does not contain: the meaning of keys and
 //! values.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod conformance;
 mod database;
@@ -36,8 +34,7 @@ mod syncer;
 
 pub use conformance::conformance;
 pub use encryption::{
-    ENCRYPTED_SINCE, EncryptionError, keys_at_rest, keys_from_recorded_master_key, keys_of_node,
-    master_key_of,
+    EncryptionError, keys_at_rest, keys_from_recorded_master_key, keys_of_node, master_key_of,
 };
 pub use files::{
     ArchiveLocation, ArtifactStoreOptions, DiskArtifacts, DiskFiles, MemoryFiles, files_conformance,

@@ -7,7 +7,7 @@
 use std::{fmt, io};
 
 use escapement_actors::ports::{Cipher, Tree};
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 
 /// The first byte of an unencrypted value.
 const VERSION: u8 = 1;
@@ -132,7 +132,7 @@ pub fn decode_plain_record(tree: Tree, key: &[u8], record: &[u8]) -> Result<Vec<
         return Err(error(RecordErrorKind::Short(record.len())));
     };
     let is_as_written = u32::from_le_bytes(*sum) == checksum(tree, key, value);
-    match (version == VERSION, is_as_written || planted::has(Bug::UncheckedChecksum)) {
+    match (version == VERSION, is_as_written || Bug::UncheckedChecksum.is_planted()) {
         (true, true) => Ok(value.to_vec()),
         // If only the version is wrong, that byte was corrupted. A later version must therefore compute its
         // checksum differently.

@@ -1,8 +1,6 @@
 //! A node's telemetry: logs, metrics, traces and correlation ids.
 //!
 //! Invariant: telemetry never changes the node's behaviour, and a telemetry failure never fails an operation.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 mod agents;
 mod correlation;

@@ -67,46 +67,11 @@ fn parse_filter(name: &'static str, text: &str) -> Result<EnvFilter, LoggingErro
     if !bare_words_are_levels {
         return Err(error());
     }
-    let directives =
-        if text.contains('=') { with_moved_targets(text) } else { format!("{text},{QUIET_DIRECTIVES}") };
-    EnvFilter::builder().parse(directives).map_err(|_| error())
-}
-
-/// Modules of earlier releases, and the targets under which their code logs now. Later rows also apply to the results of
-/// earlier ones.
-const MOVED_TARGETS: &[(&str, &str)] = &[
-    ("escapement::alert", "escapement_service::alerts"),
-    ("escapement::audit", "escapement_audit"),
-    ("escapement::backup", "escapement_audit::backup"),
-    ("escapement::executor", "escapement_executor"),
-    ("escapement::http", "escapement_http"),
-    ("escapement::node", "escapement_node"),
-    ("escapement::node", "escapement::runtime"),
-    ("escapement::notification", "escapement_service::notifications"),
-    ("escapement::report", "escapement_service::reports"),
-    ("escapement::security", "escapement_security"),
-    ("escapement::service", "escapement_service"),
-    ("escapement::store", "escapement_store"),
-    ("escapement::telemetry", "escapement_telemetry"),
-    ("escapement::agent", "escapement_agent"),
-    ("escapement::command_line", "escapement_cli"),
-    ("escapement_http::api", "escapement_api::handlers"),
-    ("escapement_http::dashboard", "escapement_dashboard"),
-    ("escapement_http", "escapement_api"),
-    ("escapement_http", "escapement_dashboard"),
-];
-
-/// Adds a directive for each one that names a moved module, so that existing configuration keeps its effect.
-fn with_moved_targets(text: &str) -> String {
-    let mut directives: Vec<String> = text.split(',').map(|directive| directive.trim().to_owned()).collect();
-    for (old, new) in MOVED_TARGETS {
-        let rests = directives.iter().filter_map(|directive| directive.strip_prefix(old));
-        let whole_names = rests.filter(|rest| rest.is_empty() || rest.starts_with([':', '[', '=']));
-        let added: Vec<String> = whole_names.map(|rest| format!("{new}{rest}")).collect();
-        // The last directive for a target wins, and that should be one that the user wrote.
-        directives.splice(..0, added);
+    let mut directives: Vec<&str> = text.split(',').map(str::trim).collect();
+    if !text.contains('=') {
+        directives.push(QUIET_DIRECTIVES);
     }
-    directives.join(",")
+    EnvFilter::builder().parse(directives.join(",")).map_err(|_| error())
 }
 
 /// Starts logging to standard error for this process.
@@ -163,14 +128,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directive_for_a_moved_module_applies_to_its_crate() {
-        let filter =
-            parse_filter("", "warn,escapement::http=debug,escapement::node::run=trace").expect("valid");
+    fn a_directive_for_escapement_applies_to_all_its_crates() {
+        let filter = parse_filter("", "warn, escapement=debug, escapement_store=error").expect("valid");
         let subscriber = tracing_subscriber::fmt().with_env_filter(filter).finish();
         tracing::subscriber::with_default(subscriber, || {
-            assert!(tracing::enabled!(target: "escapement_http::server", tracing::Level::DEBUG));
             assert!(tracing::enabled!(target: "escapement_api::middleware", tracing::Level::DEBUG));
-            assert!(tracing::enabled!(target: "escapement::runtime::run", tracing::Level::TRACE));
             assert!(!tracing::enabled!(target: "escapement_store", tracing::Level::INFO));
         });
     }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use escapement_actors::ports::{DiskUse, DiskUseExtension};
+use escapement_actors::ports::{DiskUse, OtherDiskUse};
 use escapement_domain::execution::usage::Usage;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
@@ -373,7 +373,7 @@ impl Metrics {
     }
 
     /// Sets the usage of the remaining kinds.
-    pub fn disk_used_besides_is(&self, DiskUseExtension { workspaces, other }: DiskUseExtension) {
+    pub fn disk_used_besides_is(&self, OtherDiskUse { workspaces, other }: OtherDiskUse) {
         for (kind, bytes) in [("workspaces", workspaces), ("other", other)] {
             self.disk_used.get_or_create(&KindLabels { kind }).set(bytes);
         }

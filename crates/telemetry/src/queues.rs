@@ -76,8 +76,7 @@ mod tests {
     #[test]
     fn the_smallest_queues_share_one_series() {
         let queue = |waiting| {
-            let mut queue = QueueMetrics::default();
-            queue.name = format!("q\"{waiting}").into();
+            let mut queue = QueueMetrics { name: format!("q\"{waiting}").into(), ..QueueMetrics::default() };
             queue.depth.waiting = waiting;
             queue.depth.oldest = Some(Timestamp(0));
             ("acme".into(), queue)

@@ -3,8 +3,6 @@
 //! raft-log always records the latency of its writes, which nothing here reads. The crate that it uses for this builds
 //! 25 MiB of lookup tables at startup: a third of a node's memory. Before enabling openraft's `runtime-stats`, remove
 //! the `[patch]` in the workspace manifest (`docs/decisions/0012-the-allocator.md`).
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 use std::fmt;
 use std::marker::PhantomData;

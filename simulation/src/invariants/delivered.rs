@@ -108,14 +108,14 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
 /// Whether an event matches a part of a trigger. `None` if it matches none, and the filter of one has no value.
 fn matches(definition: &Definition, name: &str, side: u64) -> Option<bool> {
     let mut result = Some(false);
-    for (part, extension) in definition.triggers() {
+    for (part, options) in definition.triggers() {
         let Trigger::Event { name: wanted, filter } = part else { continue };
         let is_equal =
             |(place, value): (&String, &String)| place[1..] == *FILTER_FIELD.0 && *value == side.to_string();
         if wanted != name || !filter.iter().all(is_equal) {
             continue;
         }
-        let holds = extension.filter.as_ref().map_or(Some(true), |expression| {
+        let holds = options.filter.as_ref().map_or(Some(true), |expression| {
             let (_, results) = FILTER_EXPRESSIONS.iter().find(|(text, _)| *text == expression.text())?;
             *results.get(usize::try_from(side).ok()?)?
         });

@@ -41,7 +41,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
                 binding: Some(binding),
                 ..
             } => {
-                if let Some(shard) = &binding.extension.shard {
+                if let Some(shard) = &binding.options.shard {
                     combinations.insert(*execution, (*run, *step, item / shard.count));
                 }
             }

@@ -13,7 +13,6 @@ use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::agent::{AgentEvent, Hosts, IfOffline, Labels};
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::definition::{Definition, Overlap};
 
@@ -152,7 +151,7 @@ fn mistimed_drains(evidence: &Evidence) -> Vec<Violation> {
     let mut found = Vec::new();
     for record in &evidence.records {
         match &record.event {
-            Event::Extension(EventExtension::DrainTerms(name, terms, _)) => {
+            Event::DrainTerms { name, terms, .. } => {
                 ends.remove(name);
                 ends.extend(terms.until.map(|until| (name, (until, evidence.committed_at(record)))));
             }

@@ -10,9 +10,8 @@ use std::sync::Arc;
 use escapement_domain::agent::IfOffline;
 use escapement_domain::command::Change;
 use escapement_domain::event::{Event, GiveUpCause, SkipReason};
+use escapement_domain::execution::binding::StartOptions;
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
-use escapement_domain::extension::BindingExtension;
-use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, PAUSE_CATCH_UP_MAX};
 use escapement_domain::record::Record;
@@ -102,7 +101,7 @@ impl ReasonChecker {
                 Ok(())
             }
             Event::TaskScheduled { occurrence, scheduled_at, held, binding, .. } => {
-                let options = BindingExtension::of(binding.as_deref());
+                let options = StartOptions::of(binding.as_deref());
                 check_hold(task, models, *occurrence, options, &counted(*occurrence), *held)?;
                 let deferred_for = match occurrence {
                     Occurrence::Scheduled(instant) => {
@@ -226,11 +225,11 @@ impl ReasonChecker {
             }
             SkipReason::TooManyOpen => task.open.len() >= OPEN_EXECUTIONS_PER_TASK_MAX,
             // The invariants *quota* and *memory* judge them.
-            SkipReason::QuotaReached { .. } | SkipReason::Extension(SkipReasonExtension::MemoryFull(_)) => {
-                true
-            }
-            SkipReason::Extension(_) => false,
-            SkipReason::OwnerDisabled { .. }
+            SkipReason::QuotaReached { .. } | SkipReason::MemoryFull(_) => true,
+            SkipReason::ExpressionFalse(..)
+            | SkipReason::NoWorkspace(_)
+            | SkipReason::Closed(_)
+            | SkipReason::OwnerDisabled { .. }
             | SkipReason::NeedUnsuccessful { .. }
             | SkipReason::ValuesDiffer { .. }
             | SkipReason::NotApproved { .. }
@@ -300,7 +299,7 @@ fn check_hold(
     task: &TaskModel,
     models: &TaskModels,
     occurrence: Occurrence,
-    options: &BindingExtension,
+    options: &StartOptions,
     counted: &[&OpenExecution],
     held: bool,
 ) -> Result<(), String> {

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::event::{Event, PlacementEvent, SkipReason};
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::timestamp::Timestamp;
@@ -177,7 +176,7 @@ fn instants(evidence: &Evidence, task: TaskId, history: &TaskHistory, paused: u6
     let mut skipped = BTreeSet::new();
     for record in evidence.records.iter().filter(|record| record.event.task() == Some(task)) {
         if let Event::TaskSkipped { occurrence: Occurrence::Scheduled(at), reason, .. } = &record.event
-            && matches!(reason, SkipReason::Extension(SkipReasonExtension::MemoryFull(_)))
+            && matches!(reason, SkipReason::MemoryFull(_))
         {
             skipped.insert(*at);
         }

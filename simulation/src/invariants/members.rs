@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::event::Event;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 
 use super::opened_rules::OpenedRules;
@@ -34,10 +33,10 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
                     opened.iter().flat_map(|it| &it.claims).flat_map(|claims| claims.resources.keys());
                 claimed.insert(*execution, pools.cloned().collect());
             }
-            Event::Extension(EventExtension::PoolMembers(pool, all, _)) => {
+            Event::PoolMembers { pool, members: all, .. } => {
                 members.insert((tenant, pool.clone()), all);
             }
-            Event::Extension(EventExtension::MembersAssigned(_, execution, assigned, _)) => {
+            Event::MembersAssigned { execution, members: assigned, .. } => {
                 for (name, member) in assigned.iter() {
                     let pool = (tenant, name.clone());
                     if !members.get(&pool).is_some_and(|all| all.contains(member)) {

@@ -3,7 +3,6 @@
 
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::extension::{EventExtension, SkipReasonExtension};
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::rules::Timing;
@@ -13,11 +12,7 @@ use crate::evidence::Evidence;
 
 /// Checks the log of one cluster.
 pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
-    if !evidence
-        .records
-        .iter()
-        .any(|record| matches!(record.event, Event::Extension(EventExtension::Memory(..))))
-    {
+    if !evidence.records.iter().any(|record| matches!(record.event, Event::Memory(..))) {
         return Vec::new();
     }
     let mut state = Replica::default();
@@ -53,9 +48,7 @@ fn violation(state: &mut Replica, record: &Record) -> Option<String> {
         _ if record.header.origin.is_some() => true,
         Event::TaskScheduled { occurrence: Occurrence::Scheduled(_), .. } if is_once => true,
         Event::TaskScheduled { occurrence: Occurrence::Scheduled(_) | Occurrence::Manual(_), .. } => !is_full,
-        Event::TaskSkipped { reason: SkipReason::Extension(SkipReasonExtension::MemoryFull(_)), .. } => {
-            is_full && !is_once
-        }
+        Event::TaskSkipped { reason: SkipReason::MemoryFull(_), .. } => is_full && !is_once,
         _ => true,
     };
     let name = record.event.name();

@@ -10,7 +10,6 @@ use escapement_domain::by_date::DateEvent;
 use escapement_domain::command::Change;
 use escapement_domain::event::{CorrectionEvent, Event, SkipReason};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::task::rules::Timing;
@@ -192,7 +191,7 @@ impl Truth {
                 self.pauses.push((now, terms.until.unwrap_or(Timestamp::MAX)));
             }
             Event::TaskResumed { .. } | Event::TaskDeleted { .. } => self.end_pauses(now),
-            Event::Extension(EventExtension::Resolved(_, at, ..)) => {
+            Event::Resolved { at, .. } => {
                 self.resolved.insert(at);
                 self.failures.remove(&at);
             }

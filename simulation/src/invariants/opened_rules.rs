@@ -74,7 +74,7 @@ fn of_step(workflow: &Definition, step: &Step) -> Rules {
         StepWork::Action(action) => Rules::of(&Definition {
             retry: step.retry.unwrap_or(workflow.retry),
             max_losses: if step.retry.is_some() { step.max_losses } else { workflow.max_losses },
-            delivery: step.extension.delivery.unwrap_or(workflow.delivery),
+            delivery: step.options.delivery.unwrap_or(workflow.delivery),
             timeout: step.timeout.unwrap_or(workflow.timeout),
             resources: step.resources.clone(),
             // The step is the execution on one host, not the run on each.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use escapement_domain::capability::Capability;
 use escapement_domain::command::Change;
 use escapement_domain::event::{Event, RequeueCause};
+use escapement_domain::execution::binding::StartOptions;
 use escapement_domain::execution::state::{CancelCause, Occurrence};
-use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
@@ -39,14 +39,14 @@ pub(super) struct OpenExecution {
     /// Its trigger.
     pub(super) occurrence: Occurrence,
     /// Its key, priority and override, and its delay until that ends.
-    pub(super) options: BindingExtension,
+    pub(super) options: StartOptions,
     pub(super) is_running: bool,
     /// Whether an attempt has failed or was lost.
     was_tried: bool,
 }
 
 impl OpenExecution {
-    fn new(turn: usize, occurrence: Occurrence, options: &BindingExtension) -> Self {
+    fn new(turn: usize, occurrence: Occurrence, options: &StartOptions) -> Self {
         let backfill = matches!(occurrence, Occurrence::Backfill { .. })
             && !options.is_catch_up
             && !options.is_exclusive;
@@ -146,7 +146,7 @@ impl TaskModel {
     }
 
     /// The open executions that have the key of these options.
-    pub(super) fn with_key_of(&self, options: &BindingExtension) -> impl Iterator<Item = &OpenExecution> {
+    pub(super) fn with_key_of(&self, options: &StartOptions) -> impl Iterator<Item = &OpenExecution> {
         self.open.values().filter(move |open| options.key.is_some() && open.options.key == options.key)
     }
 
@@ -300,7 +300,7 @@ impl TaskModel {
                 self.ran.remove(at);
             }
             Event::TaskScheduled { execution, occurrence, held, binding, .. } => {
-                let open = OpenExecution::new(turn, *occurrence, BindingExtension::of(binding.as_deref()));
+                let open = OpenExecution::new(turn, *occurrence, StartOptions::of(binding.as_deref()));
                 // The cluster learns of a lent start when it can no longer prevent it.
                 let alone = is_exclusive
                     && !open.backfill
@@ -320,7 +320,7 @@ impl TaskModel {
                 }
             }
             Event::TaskReopened { execution, occurrence, binding, .. } => {
-                let open = OpenExecution::new(turn, *occurrence, BindingExtension::of(binding.as_deref()));
+                let open = OpenExecution::new(turn, *occurrence, StartOptions::of(binding.as_deref()));
                 let alone = is_exclusive
                     && (has_start_rules && open.is_call()
                         || Capability::RetryRules.is_in(format) && open.takes_turns());

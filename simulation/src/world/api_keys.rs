@@ -189,7 +189,7 @@ async fn approve_and_start(
         // The checker reads the outcome from the records.
         let _ = workflows.decide_approval(&approver, waiting.id, true, DecisionInput::default()).await;
     }
-    service.task_service().run_task(&starter, gate).await.map(drop)
+    service.task_service().start_job(&starter, gate, None).await.map(drop)
 }
 
 /// Starts and approves runs until the world heals.

@@ -9,13 +9,12 @@ use escapement_documents::tasks::ValidatedTask;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Idempotency;
 use escapement_domain::expression::Expression;
-use escapement_domain::extension::TriggerExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::Day;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::{Definition, Overlap, Retry};
 use escapement_domain::task::parameters::Parameter;
-use escapement_domain::task::trigger::{AfterCondition, Dst, Syntax, Trigger};
+use escapement_domain::task::trigger::{AfterCondition, Dst, Syntax, Trigger, TriggerOptions};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::{AwaitedEvent, Poll, Step, StepWork, Wait};
 use escapement_formats::json;
@@ -68,10 +67,10 @@ pub(super) fn task(name: &str, trigger: Trigger, action: Action) -> Definition {
 }
 
 pub(super) fn with_dates(mut definition: Definition, day_starts_at: u32, is_by_date: bool) -> Definition {
-    let mut trigger = TriggerExtension::default();
+    let mut trigger = TriggerOptions::default();
     trigger.dates.day_starts_at = day_starts_at;
     trigger.dates.is_by_date = is_by_date;
-    definition.extension.change(|extension| extension.triggers = vec![trigger]);
+    definition.trigger_options = vec![trigger];
     definition
 }
 
@@ -110,7 +109,7 @@ pub(super) fn steps(first: Step) -> Action {
 
 pub(super) fn waiting(wait: Wait) -> Action {
     let mut step = Step::new("wait", Wait::WORK);
-    step.extension.change(|extension| extension.wait = Some(Box::new(wait)));
+    step.options.change(|options| options.wait = Some(Box::new(wait)));
     steps(step)
 }
 
@@ -135,7 +134,7 @@ async fn work(world: Rc<World>, active_ms: u64) {
     let due = |seconds| daily(world.context.wall().plus(Span::seconds(seconds)));
     let mut delivered = Step::new("delivered", StepWork::Action(action(400)));
     let poll = Poll { every: Span::seconds(1), within: Span::seconds(4), until: None, fail_if: None };
-    delivered.extension.change(|extension| extension.poll = Some(Box::new(poll)));
+    delivered.options.change(|options| options.poll = Some(Box::new(poll)));
     let expression = Expression::parse("event.payload.date == run.business_date", &["event", "run"]).ok();
     let paid = Wait::Event(AwaitedEvent { name: EVENT.into(), filter: [].into(), expression }, WITHIN);
 

@@ -435,7 +435,7 @@ pub(super) fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'s
             ClientRequest::Delete(id) => {
                 tasks.delete_task(&caller, id, None).await.map(|()| ClientResponse::Gone)
             }
-            ClientRequest::Run(id) => start_clients::recorded_start(tasks.run_task(&caller, id).await)
+            ClientRequest::Run(id) => start_clients::recorded_start(tasks.start_job(&caller, id, None).await)
                 .map(ClientResponse::Execution),
             ClientRequest::RunMany(id, count) => job_client::serve(&service, &caller, id, count).await,
             ClientRequest::Cancel(id) => service
@@ -446,7 +446,7 @@ pub(super) fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'s
             // Every other retry is forced. That is derived from the ID, so that it does not shift the seeds.
             ClientRequest::Retry(id) => service
                 .execution_service()
-                .retry_execution_with(&caller, id, id.0.is_multiple_of(2))
+                .retry_execution(&caller, id, id.0.is_multiple_of(2))
                 .await
                 .map(|row| ClientResponse::Execution(row.id)),
             ClientRequest::CancelRun(id) => {
@@ -462,7 +462,7 @@ pub(super) fn serve(service: Service, operation: Operation) -> LocalBoxFuture<'s
                 .map(|()| ClientResponse::Changed),
             ClientRequest::Backfill(id, (from, to), concurrency) => {
                 let range = BackfillRange { concurrency, again: true, ..BackfillRange::between(from, to) };
-                match service.schedule_service().backfill(&caller, id, range).await {
+                match service.schedule_service().backfill(&caller, id, range, None).await {
                     Ok(started) if started.total == 0 => {
                         return OperationOutcome::Refused("every occurrence was left out".into());
                     }

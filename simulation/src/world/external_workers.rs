@@ -262,7 +262,7 @@ impl LeasedAttempt {
                         return service.worker_service().heartbeat(&caller, execution, token).await;
                     }
                     let outcome = report(&service, &caller, (execution, token), "heartbeat", "").await?;
-                    outcome.extension.ok_or(ServiceError::Unknown)
+                    outcome.renewal.ok_or(ServiceError::Unknown)
                 }
                 .boxed_local()
             })
@@ -307,7 +307,7 @@ impl LeasedAttempt {
                         heartbeat,
                         service
                             .worker_service()
-                            .complete_attempt(&caller, execution, token, outcome)
+                            .complete_attempt(&caller, execution, token, outcome, None)
                             .await
                             .map(drop),
                     ]
@@ -365,7 +365,7 @@ impl LeasedAttempt {
                         }
                         service
                             .worker_service()
-                            .complete_attempt(&caller, execution, token, outcome)
+                            .complete_attempt(&caller, execution, token, outcome, None)
                             .await
                             .err()
                     }

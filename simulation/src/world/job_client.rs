@@ -109,5 +109,5 @@ pub(super) async fn serve(
 ) -> Result<ClientResponse, ServiceError> {
     let body = format!(r#"{{"runs":[{}]}}"#, vec!["{}"; count].join(","));
     let body = json::parse(body.as_bytes()).map_err(|_| ServiceError::Invalid { faults: Vec::new() })?;
-    service.task_service().run_task_many(caller, task, body).await.map(ClientResponse::Executions)
+    Ok(ClientResponse::Executions(service.task_service().start_jobs(caller, task, body).await?.ids))
 }

@@ -2,7 +2,6 @@
 //! window. In another, under a changing quota, calls nest and a task is deleted and restored.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use escapement_domain::bulk_operation::BulkAction;
 use escapement_domain::change::{ChangeEvent, Subject};
@@ -17,7 +16,7 @@ use escapement_domain::timestamp::Span;
 use escapement_formats::json;
 use escapement_security::CustomRoles;
 use escapement_service::changes::UndoOptions;
-use escapement_service::read_models::ExecutionRow;
+use escapement_service::tasks::manual_start::StartedJobs;
 use escapement_service::{Caller, Service, ServiceError};
 use futures::future::join_all;
 use tokio::task::spawn_local;
@@ -314,10 +313,10 @@ fn fields_of(job: &RequestedJob) -> String {
 
 /// The execution of a manual start. A skip is an error, but it is in the log like any other start.
 pub(super) fn recorded_start(
-    outcome: Result<Arc<ExecutionRow>, ServiceError>,
+    outcome: Result<StartedJobs, ServiceError>,
 ) -> Result<ExecutionId, ServiceError> {
     match outcome {
-        Ok(row) => Ok(row.id),
+        Ok(started) => Ok(started.first.id),
         Err(ServiceError::StartSkipped { execution, .. }) => Ok(execution),
         Err(error) => Err(error),
     }
@@ -343,23 +342,21 @@ pub(super) async fn serve(
             let body =
                 json::parse(body.as_bytes()).map_err(|_| ServiceError::Invalid { faults: Vec::new() })?;
             return Ok(ClientResponse::Executions(match jobs.len() {
-                1 => vec![recorded_start(tasks.run_task_with(caller, task, Some(body)).await)?],
-                _ => tasks.run_task_many(caller, task, body).await?,
+                1 => vec![recorded_start(tasks.start_job(caller, task, Some(body)).await)?],
+                _ => tasks.start_jobs(caller, task, body).await?.ids,
             }));
         }
         StartCall::Override(execution) => {
             drop(service.execution_service().override_calendars(caller, execution, REASON).await?)
         }
         StartCall::Bulk(action) => {
-            let mut filter = ExecutionFilter::default();
-            filter.task = Some(task);
+            let filter = ExecutionFilter { task: Some(task), ..ExecutionFilter::default() };
             service.execution_service().start_bulk(caller, action, &filter).await?;
         }
         StartCall::Hold => drop(tasks.hold_task(caller, task, PauseTerms::NONE).await?),
         StartCall::ResumeWithLatest => drop(tasks.resume_with_latest(caller, task).await?),
         StartCall::Undo { change, backfills } => {
-            let mut options = UndoOptions::default();
-            options.backfills = backfills;
+            let options = UndoOptions { backfills, ..UndoOptions::default() };
             service.change_service().undo(caller, change, &options, &CustomRoles::default()).await?;
         }
     }

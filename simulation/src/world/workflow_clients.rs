@@ -287,7 +287,7 @@ impl World {
     fn update_of_quarantined(&self) -> Option<ClientRequest> {
         let ledger = self.home(TENANT).ledger.borrow();
         let mut tasks = ledger.state().tasks().iter();
-        let task = tasks.find(|task| !task.activity.extension.exemptions.all().is_empty())?;
+        let task = tasks.find(|task| !task.activity.carryover.exemptions.all().is_empty())?;
         let mut definition = task.definition.open_definition().ok()?;
         definition.description = format!("after version {}", task.version);
         Some(ClientRequest::Update(task.id, Box::new(definition)))

@@ -1,6 +1,6 @@
 //! API keys keep their invariants under faults, and the checker finds their planted bugs.
 
-use escapement_domain::planted::Defect;
+use escapement_domain::planted::Bug;
 use escapement_simulation::invariants::api_keys::judge;
 use escapement_simulation::plants::{Plant, Planted};
 use escapement_simulation::profile::Profile;
@@ -40,17 +40,17 @@ fn api_keys_keep_their_invariants_under_faults() {
 #[test]
 #[ignore = "long"]
 fn the_planted_bugs_of_api_keys_are_found() {
-    for (defect, invariant) in [
-        (Defect::OverlookedKey, "key-suspended"),
-        (Defect::EndlessOverlap, "key-ended"),
-        (Defect::SurvivingSecret, "key-ended"),
-        (Defect::ForgottenHolder, "key-requester"),
+    for (bug, invariant) in [
+        (Bug::OverlookedKey, "key-suspended"),
+        (Bug::EndlessOverlap, "key-ended"),
+        (Bug::SurvivingSecret, "key-ended"),
+        (Bug::ForgottenHolder, "key-requester"),
     ] {
-        let planted = Planted::with(Plant::Defect(defect)).expect("the feature");
+        let planted = Planted::with(Plant::Program(bug)).expect("the feature");
         let finds = |seed| {
             let (evidence, probes) = api_keys::run(seed, Profile::Calm, 30_000, planted).expect("a runtime");
             judge(&evidence, &probes).0.iter().any(|found| found.invariant == invariant)
         };
-        assert!((2..=10).any(finds), "{invariant} does not find {defect:?}");
+        assert!((2..=10).any(finds), "{invariant} does not find {bug:?}");
     }
 }

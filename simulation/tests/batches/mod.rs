@@ -1,6 +1,6 @@
 //! Joins, waits and reruns by date keep their invariants under faults, and the checker finds a planted bug for each.
 
-use escapement_domain::planted::Defect;
+use escapement_domain::planted::Bug;
 use escapement_simulation::invariants::dated;
 use escapement_simulation::plants::{Plant, Planted};
 use escapement_simulation::profile::Profile;
@@ -38,17 +38,17 @@ fn a_batch_keeps_its_invariants_under_faults() {
 #[test]
 #[ignore = "long"]
 fn each_invariant_of_a_batch_finds_its_planted_bug() {
-    for (defect, invariant) in [
-        (Defect::StaleOutcome, "same-date"),
-        (Defect::UnfilteredWait, "same-date"),
-        (Defect::RepeatedDate, "date-once"),
-        (Defect::UnorderedRerun, "rerun-order"),
+    for (bug, invariant) in [
+        (Bug::StaleOutcome, "same-date"),
+        (Bug::UnfilteredWait, "same-date"),
+        (Bug::RepeatedDate, "date-once"),
+        (Bug::UnorderedRerun, "rerun-order"),
     ] {
-        let planted = Planted::with(Plant::Defect(defect)).expect("the feature");
+        let planted = Planted::with(Plant::Program(bug)).expect("the feature");
         let finds = |seed| {
             let evidence = batches::run(seed, Profile::Calm, 60_000, planted).expect("a runtime");
             dated::judge(&evidence).0.iter().any(|found| found.invariant == invariant)
         };
-        assert!((2..=10).any(finds), "{invariant} does not find {defect:?}");
+        assert!((2..=10).any(finds), "{invariant} does not find {bug:?}");
     }
 }

@@ -5,25 +5,25 @@ use super::*;
 #[test]
 #[ignore = "long"]
 fn a_job_that_shares_its_worker_after_two_losses_is_found() {
-    check_found(Plant::Defect(Defect::SharedSuspect), Profile::Timers, 1, &["leased"]);
+    check_found(Plant::Program(Bug::SharedSuspect), Profile::Timers, 1, &["leased"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_job_that_is_kept_from_a_newer_worker_is_found() {
-    check_found(Plant::Defect(Defect::WithheldOffer), Profile::Timers, 2, &["leased"]);
+    check_found(Plant::Program(Bug::WithheldOffer), Profile::Timers, 2, &["leased"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_retry_beside_its_timed_out_attempt_is_found() {
-    check_found(Plant::Defect(Defect::HastyRetry), Profile::Timers, 3, &["overlap"]);
+    check_found(Plant::Program(Bug::HastyRetry), Profile::Timers, 3, &["overlap"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_second_waiting_job_with_one_key_is_found() {
-    check_found(Plant::Defect(Defect::IgnoredJobKey), Profile::Starts, 1, &["job-key"]);
+    check_found(Plant::Program(Bug::IgnoredJobKey), Profile::Starts, 1, &["job-key"]);
 }
 
 #[test]

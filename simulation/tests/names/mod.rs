@@ -1,6 +1,6 @@
 //! The planted bugs of task names.
 
-use escapement_domain::planted::Defect;
+use escapement_domain::planted::Bug;
 use escapement_simulation::plants::Plant;
 use escapement_simulation::profile::Profile;
 
@@ -9,5 +9,5 @@ use super::check_found;
 #[test]
 #[ignore = "long"]
 fn a_name_with_two_tasks_is_found() {
-    check_found(Plant::Defect(Defect::SharedName), Profile::Calm, 1, &["names"]);
+    check_found(Plant::Program(Bug::SharedName), Profile::Calm, 1, &["names"]);
 }

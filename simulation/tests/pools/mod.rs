@@ -1,6 +1,6 @@
 //! The planted bugs of the members of pools.
 
-use escapement_domain::planted::Defect;
+use escapement_domain::planted::Bug;
 use escapement_simulation::plants::Plant;
 use escapement_simulation::profile::Profile;
 
@@ -9,5 +9,5 @@ use super::check_found;
 #[test]
 #[ignore = "long"]
 fn a_member_with_two_holders_is_found() {
-    check_found(Plant::Defect(Defect::SharedMember), Profile::Workflows, 3, &["members"]);
+    check_found(Plant::Program(Bug::SharedMember), Profile::Workflows, 3, &["members"]);
 }

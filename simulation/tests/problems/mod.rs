@@ -1,6 +1,6 @@
 //! The planted bugs of the list of problems.
 
-use escapement_domain::planted::Defect;
+use escapement_domain::planted::Bug;
 use escapement_simulation::plants::Plant;
 use escapement_simulation::profile::Profile;
 
@@ -9,11 +9,11 @@ use super::check_found;
 #[test]
 #[ignore = "long"]
 fn a_problem_that_a_later_success_hides_is_found() {
-    check_found(Plant::Defect(Defect::ForgottenProblem), Profile::Problems, 1, &["listed"]);
+    check_found(Plant::Program(Bug::ForgottenProblem), Profile::Problems, 1, &["listed"]);
 }
 
 #[test]
 #[ignore = "long"]
 fn a_tolerated_skip_behind_a_stuck_run_is_found() {
-    check_found(Plant::Defect(Defect::ToleratedStuckRun), Profile::Problems, 1, &["listed"]);
+    check_found(Plant::Program(Bug::ToleratedStuckRun), Profile::Problems, 1, &["listed"]);
 }

@@ -1,6 +1,6 @@
 //! The rules for running work again hold for every way to start, and the checker finds a planted bug for each.
 
-use escapement_domain::planted::Defect;
+use escapement_domain::planted::Bug;
 use escapement_simulation::evidence::Violation;
 use escapement_simulation::invariants::counted::{self, Case, Coverage};
 use escapement_simulation::plants::{Plant, Planted};
@@ -32,15 +32,15 @@ fn check_passes(profile: Profile, active_ms: u64, seeds: u64, mut uncovered: Vec
 }
 
 #[track_caller]
-fn check_found(defect: Defect, invariant: &str) {
-    let planted = Planted::with(Plant::Defect(defect)).expect("the feature");
+fn check_found(bug: Bug, invariant: &str) {
+    let planted = Planted::with(Plant::Program(bug)).expect("the feature");
     let finds = |seed: &u64| {
         judge(*seed, Profile::Calm, 30_000, planted).0.iter().any(|found| found.invariant == invariant)
     };
-    let seed = (2..=10).find(finds).unwrap_or_else(|| panic!("{invariant} does not find {defect:?}"));
+    let seed = (2..=10).find(finds).unwrap_or_else(|| panic!("{invariant} does not find {bug:?}"));
 
     let (without, _) = judge(seed, Profile::Calm, 30_000, Planted::NOTHING);
-    assert!(without.is_empty(), "calm {seed} fails without {defect:?}, too: {}", without[0]);
+    assert!(without.is_empty(), "calm {seed} fails without {bug:?}, too: {}", without[0]);
 }
 
 #[test]
@@ -63,29 +63,29 @@ fn repeated_work_keeps_its_invariants_under_faults() {
 #[test]
 #[ignore = "long"]
 fn a_run_that_does_not_record_its_date_is_found() {
-    check_found(Defect::UnrecordedDate, "run-role");
+    check_found(Bug::UnrecordedDate, "run-role");
 }
 
 #[test]
 #[ignore = "long"]
 fn an_extra_run_that_counts_is_found() {
-    check_found(Defect::CountedExtraRun, "only-regular");
+    check_found(Bug::CountedExtraRun, "only-regular");
 }
 
 #[test]
 #[ignore = "long"]
 fn an_occurrence_that_two_requests_repeat_is_found() {
-    check_found(Defect::IgnoredClaim, "not-repeated");
+    check_found(Bug::IgnoredClaim, "not-repeated");
 }
 
 #[test]
 #[ignore = "long"]
 fn a_rerun_that_forgets_its_values_is_found() {
-    check_found(Defect::ForgottenValues, "same-values");
+    check_found(Bug::ForgottenValues, "same-values");
 }
 
 #[test]
 #[ignore = "long"]
 fn a_retry_that_forgets_who_started_the_chain_is_found() {
-    check_found(Defect::ForgottenRequesters, "requesters");
+    check_found(Bug::ForgottenRequesters, "requesters");
 }

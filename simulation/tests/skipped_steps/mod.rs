@@ -1,6 +1,6 @@
 //! The planted bugs of runs that leave out steps.
 
-use escapement_domain::planted::Defect;
+use escapement_domain::planted::Bug;
 use escapement_simulation::plants::Plant;
 use escapement_simulation::profile::Profile;
 
@@ -9,5 +9,5 @@ use super::check_found;
 #[test]
 #[ignore = "long"]
 fn a_run_that_succeeds_without_a_step_is_found() {
-    check_found(Plant::Defect(Defect::UnfinishedSuccess), Profile::Workflows, 1, &["run-complete"]);
+    check_found(Plant::Program(Bug::UnfinishedSuccess), Profile::Workflows, 1, &["run-complete"]);
 }

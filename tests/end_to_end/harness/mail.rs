@@ -51,6 +51,7 @@ impl MailServer {
     pub(crate) fn start_named(tls: Tls, name: &str) -> Self {
         let certified = rcgen::generate_simple_self_signed([name.to_owned()]).expect("a certificate");
         let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
+        #[expect(deprecated, reason = "`ring` is the program's only cryptography")]
         let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
             .and_then(|config| {

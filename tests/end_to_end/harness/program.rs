@@ -20,9 +20,8 @@ pub(crate) static PROGRAM: LazyLock<String> = LazyLock::new(|| {
         return path.to_owned();
     }
     let test = std::env::current_exe().expect("the test program");
-    let path = test.ancestors().nth(2).expect("the build directory").join("escapement");
-    assert!(path.exists(), "{} is missing: run `cargo test --workspace`", path.display());
-    path.display().to_string()
+    let path = test.ancestors().map(|directory| directory.join("escapement")).find(|path| path.is_file());
+    path.expect("the program is missing: run `cargo test --workspace`").display().to_string()
 });
 
 /// One certificate in place of the system's hundreds, which every node would parse when it starts.

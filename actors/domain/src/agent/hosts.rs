@@ -7,7 +7,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Labels, is_node_host};
-use crate::extension::RequirementExtension;
 use crate::task::rules::Requirement;
 use crate::timestamp::Span;
 use crate::words::words;
@@ -144,14 +143,14 @@ impl HostRequirement {
     /// Whether the action has a workspace.
     #[must_use]
     pub fn has_workspace(&self) -> bool {
-        matches!(self.work, Requirement::Extension(RequirementExtension::Workspace(..)))
+        matches!(self.work, Requirement::Workspace { .. })
     }
 
     /// The host that has the directory which the action shares with its run.
     #[must_use]
     pub fn workspace_host(&self) -> Option<&Arc<str>> {
         match &self.work {
-            Requirement::Extension(RequirementExtension::Workspace(_, host, _)) => host.as_ref(),
+            Requirement::Workspace { host, .. } => host.as_ref(),
             _ => None,
         }
     }

@@ -17,7 +17,7 @@ use super::AgentId;
 use super::protocol::AttemptId;
 use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::timestamp::{Span, Timestamp};
 
 /// How long an instance has to accept an attempt or to repeat a probe.
@@ -306,14 +306,14 @@ impl Instances {
     pub fn takes_work(&self) -> bool {
         !self.is_stopped
             && !self.is_unresponsive()
-            && (self.obstacle.is_none() || planted::has(Bug::IgnoredObstacle))
+            && (self.obstacle.is_none() || Bug::IgnoredObstacle.is_planted())
     }
 
     /// An instance's standing, and the probe that it must repeat.
     #[must_use]
     pub fn standing_of(&self, id: u64) -> (Standing, u64) {
         match self.claims.get(&id) {
-            _ if id == self.current.id || planted::has(Bug::ServedClone) => (Standing::Current, self.probe),
+            _ if id == self.current.id || Bug::ServedClone.is_planted() => (Standing::Current, self.probe),
             Some(claim) if claim.is_refused => (Standing::Refused(self.current.description.clone()), 0),
             claim => (Standing::Waiting, claim.map_or(0, |claim| claim.probe)),
         }

@@ -107,7 +107,11 @@ impl Agent {
         if needs.has_workspace() && self.report.facts.contains_key(KUBERNETES_FACT) {
             return false;
         }
-        !matches!(needs.work, Requirement::Extension(_)) || self.report.facts.contains_key(SCRIPTS_FACT)
+        let needs_scripts = matches!(
+            needs.work,
+            Requirement::Scripts(..) | Requirement::Reboot(..) | Requirement::Workspace { .. }
+        );
+        !needs_scripts || self.report.facts.contains_key(SCRIPTS_FACT)
     }
 
     /// The number of free slots.

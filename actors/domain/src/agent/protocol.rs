@@ -34,11 +34,19 @@ pub const WAIT_MAX: Span = Span::seconds(20);
 /// An attempt: its execution and its fencing token.
 pub type AttemptId = (ExecutionId, u64);
 
-/// A request as it is sent. Without `instance`, its encoding is that of the [`SyncRequest`], which older nodes read.
+/// An agent's heartbeat, with everything that it has to report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostRequest {
-    /// The part that every release has.
-    pub sync: SyncRequest,
+pub struct SyncRequest {
+    /// What it reports about itself.
+    pub report: AgentReport,
+    /// Every attempt in its journal.
+    pub attempts: Vec<AttemptReport>,
+    /// How long the node may hold the request while it has no order, cancellation or revocation to deliver.
+    pub wait: Span,
+    /// Every loan in its ledger.
+    pub loans: Vec<LoanReport>,
+    /// The time on the host's clock. Nothing is lent to a host whose clock is wrong.
+    pub sent_at: Timestamp,
     /// The sender.
     #[serde(with = "Since::<23>")]
     pub instance: Option<InstanceReport>,
@@ -56,10 +64,22 @@ pub struct HostRequest {
     pub workspaces: Vec<(TenantId, ExecutionId)>,
 }
 
-impl From<SyncRequest> for HostRequest {
-    fn from(sync: SyncRequest) -> Self {
+impl SyncRequest {
+    /// A request without the fields of format 23 and later, which older nodes cannot read.
+    #[must_use]
+    pub fn new(
+        report: AgentReport,
+        attempts: Vec<AttemptReport>,
+        wait: Span,
+        loans: Vec<LoanReport>,
+        sent_at: Timestamp,
+    ) -> Self {
         Self {
-            sync,
+            report,
+            attempts,
+            wait,
+            loans,
+            sent_at,
             instance: None,
             accepts: Vec::new(),
             running: Vec::new(),
@@ -69,23 +89,23 @@ impl From<SyncRequest> for HostRequest {
     }
 }
 
-/// A response as it is sent. Without `admission`, its encoding is that of the [`SyncResponse`].
+/// A node's response. It proves that the leader received the heartbeat.
+///
+/// An instance that waits or is refused gets no attempts and no loans.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostResponse {
-    /// The part that every release has. It is empty for an instance that waits or is refused.
-    pub sync: SyncResponse,
+pub struct SyncResponse {
+    /// The node that responds.
+    pub node: NodeId,
+    /// Every attempt that the agent holds and that the leader has not given up. All others must be killed.
+    pub attempts: Vec<Assignment>,
+    /// Every loan that the agent holds, by task. All others must be dropped.
+    pub loans: Vec<LoanAssignment>,
     /// Present if the request named its instance.
     #[serde(with = "Since::<23>")]
     pub admission: Option<Admission>,
     /// Those of the request's workspaces whose runs have ended, each with whether it succeeded.
     #[serde(with = "Since::<24>")]
     pub ended_runs: Vec<(ExecutionId, bool)>,
-}
-
-impl From<SyncResponse> for HostResponse {
-    fn from(sync: SyncResponse) -> Self {
-        Self { sync, admission: None, ended_runs: Vec::new() }
-    }
 }
 
 /// The part of a response that concerns an instance.
@@ -109,21 +129,6 @@ impl Admission {
     pub fn new(standing: Standing, probe: u64, now: Option<Timestamp>) -> Self {
         Self { standing, probe, now, accepted: Vec::new(), overdue: Vec::new() }
     }
-}
-
-/// An agent's heartbeat, with everything that it has to report.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SyncRequest {
-    /// What it reports about itself.
-    pub report: AgentReport,
-    /// Every attempt in its journal.
-    pub attempts: Vec<AttemptReport>,
-    /// How long the node may hold the request while it has no order, cancellation or revocation to deliver.
-    pub wait: Span,
-    /// Every loan in its ledger.
-    pub loans: Vec<LoanReport>,
-    /// The time on the host's clock. Nothing is lent to a host whose clock is wrong.
-    pub sent_at: Timestamp,
 }
 
 /// The state of a loan on its host.
@@ -189,17 +194,6 @@ pub enum Stream {
     Stderr,
     /// Messages about the attempt.
     System,
-}
-
-/// A node's response. It proves that the leader received the heartbeat.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SyncResponse {
-    /// The node that responds.
-    pub node: NodeId,
-    /// Every attempt that the agent holds and that the leader has not given up. All others must be killed.
-    pub attempts: Vec<Assignment>,
-    /// Every loan that the agent holds, by task. All others must be dropped.
-    pub loans: Vec<LoanAssignment>,
 }
 
 /// A loan that an agent holds.

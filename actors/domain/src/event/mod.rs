@@ -10,17 +10,25 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::bulk_operation::BulkEvent;
 use crate::codec::Since;
 use crate::command;
 use crate::execution::binding::Binding;
 use crate::execution::state::{CancelCause, Holder, Occurrence, Status};
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use crate::lease::LeaseEvent;
+use crate::memory::MemoryEvent;
+use crate::replica::pool_members::Members;
+use crate::start::StartEvent;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
+use crate::task::state::PauseTerms;
+use crate::test_exemption::ExemptionChange;
 use crate::timestamp::Timestamp;
 
 /// One fact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Event {
     /// A tenant was seen for the first time.
     TenantAdded {
@@ -550,6 +558,116 @@ pub enum Event {
     Change(Box<crate::change::ChangeEvent>, Since<23>),
     /// Queued executions wait for a reason.
     WaitNoted(Box<crate::replica::placement::WaitNote>, Since<23>),
-    /// A variant that was added after release 0.3.0.
-    Extension(crate::extension::EventExtension),
+    /// An event about memory limits.
+    Memory(Box<MemoryEvent>, Since<24>),
+    /// An event about starts.
+    Start(Box<StartEvent>, Since<24>),
+    /// The end and the reason of an agent's drain were set.
+    DrainTerms {
+        /// The agent's name.
+        name: Arc<str>,
+        /// The end and the reason.
+        terms: PauseTerms,
+        /// The format version that added this variant.
+        since: Since<24>,
+    },
+    /// An event about a leased job.
+    Lease {
+        /// What happened.
+        event: Box<LeaseEvent>,
+        /// The task.
+        task: TaskId,
+        /// The job.
+        execution: ExecutionId,
+        /// The format version that added this variant.
+        since: Since<24>,
+    },
+    /// An event about a bulk operation.
+    Bulk(Box<BulkEvent>, Since<24>),
+    /// An exemption of a task's tests was changed.
+    Exemption {
+        /// The change.
+        change: Box<ExemptionChange>,
+        /// The task.
+        task: TaskId,
+        /// The format version that added this variant.
+        since: Since<24>,
+    },
+    /// An occurrence was closed.
+    Resolved {
+        /// The task.
+        task: TaskId,
+        /// The scheduled time.
+        at: Timestamp,
+        /// Why it was closed.
+        reason: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// A task got another owner.
+    OwnerChanged {
+        /// The task.
+        task: TaskId,
+        /// The previous owner.
+        from: Arc<str>,
+        /// The new owner.
+        to: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// An event about dates.
+    Date(Box<crate::by_date::DateEvent>, Since<25>),
+    /// A waiting job got another version of its task.
+    ExecutionRedefined {
+        /// The task.
+        task: TaskId,
+        /// The job.
+        execution: ExecutionId,
+        /// The task's version.
+        version: u32,
+        /// The job's values, with the defaults of new parameters.
+        binding: Option<Arc<Binding>>,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// After an approval or a wait, a run waits for the end of a hold or an enforced calendar.
+    RunHeld {
+        /// The task.
+        task: TaskId,
+        /// The run.
+        run: ExecutionId,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// The pool that has just been put has members.
+    PoolMembers {
+        /// The pool's name.
+        pool: Arc<str>,
+        /// Its members.
+        members: Vec<Arc<str>>,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// An execution that is about to start got members of its pools.
+    MembersAssigned {
+        /// The task.
+        task: TaskId,
+        /// The execution.
+        execution: ExecutionId,
+        /// The members.
+        members: Arc<Members>,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
+    /// The record's actor let a run go on without a step.
+    StepSkipped {
+        /// The task.
+        task: TaskId,
+        /// The run.
+        run: ExecutionId,
+        /// The step, and why it was skipped.
+        skip: Box<crate::workflow::StepSkip>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
 }

@@ -11,7 +11,6 @@ use crate::execution::error_line::LineDigest;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::Status;
 use crate::execution::usage::Usage;
-use crate::extension::SkipReasonExtension;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
@@ -43,6 +42,7 @@ pub struct AttemptEnded {
 
 /// Why an occurrence was not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum SkipReason {
     /// An earlier execution of the task is open.
     Overlap,
@@ -125,8 +125,14 @@ pub enum SkipReason {
         /// The format version that added this variant.
         since: Since<23>,
     },
-    /// A variant that was added after release 0.3.0.
-    Extension(SkipReasonExtension),
+    /// Its tenant, or the cluster, has reached its memory limit.
+    MemoryFull(Since<24>),
+    /// It is a step whose expression is false, with the values that decided that.
+    ExpressionFalse(Arc<str>, Since<24>),
+    /// It is a step of a run whose workspace could not be prepared.
+    NoWorkspace(Since<24>),
+    /// It is a step of a chain, and its occurrence is resolved, done or under way.
+    Closed(Since<26>),
 }
 
 impl SkipReason {
@@ -140,7 +146,7 @@ impl SkipReason {
                 | Self::NeedUnsuccessful { .. }
                 | Self::ValuesDiffer { .. }
                 | Self::RunOutcome { .. }
-                | Self::Extension(SkipReasonExtension::ExpressionFalse(..))
+                | Self::ExpressionFalse(..)
         )
     }
 
@@ -154,7 +160,7 @@ impl SkipReason {
                 | Self::TooManyOpen
                 | Self::OwnerDisabled { .. }
                 | Self::QuotaReached { .. }
-                | Self::Extension(SkipReasonExtension::MemoryFull(_))
+                | Self::MemoryFull(_)
         )
     }
 
@@ -166,7 +172,7 @@ impl SkipReason {
             Self::OverlapQueueFull => "overlap_queue_full",
             Self::TooManyOpen => "too_many_open",
             Self::Forbidden { .. } => "calendar",
-            Self::ByHand | Self::Extension(SkipReasonExtension::Closed(_)) => "by_hand",
+            Self::ByHand | Self::Closed(_) => "by_hand",
             Self::Missed => "missed",
             Self::Paused => "paused",
             Self::Exhausted => "max_runs",
@@ -174,16 +180,14 @@ impl SkipReason {
             | Self::NoneFailed
             | Self::NeedUnsuccessful { .. }
             | Self::ValuesDiffer { .. }
-            | Self::Extension(SkipReasonExtension::ExpressionFalse(..))
+            | Self::ExpressionFalse(..)
             | Self::RunOutcome { .. } => "condition",
             Self::NotApproved { .. } => "not_approved",
-            Self::RunStopped { .. } | Self::Extension(SkipReasonExtension::NoWorkspace(_)) => "run_stopped",
+            Self::RunStopped { .. } | Self::NoWorkspace(_) => "run_stopped",
             Self::HostUnavailable { .. } => "host_unavailable",
             Self::FailureLimit { .. } => "failure_limit",
             Self::OwnerDisabled { .. } => "owner_disabled",
-            Self::QuotaReached { .. } | Self::Extension(SkipReasonExtension::MemoryFull(_)) => {
-                "quota_reached"
-            }
+            Self::QuotaReached { .. } | Self::MemoryFull(_) => "quota_reached",
         }
     }
 
@@ -201,13 +205,13 @@ impl SkipReason {
                 return format!("its condition cannot be met: `{step}` ended as {}", status.name()).into();
             }
             Self::NotApproved { step, .. } => return format!("the approval `{step}` was not granted").into(),
-            Self::Extension(SkipReasonExtension::ExpressionFalse(values, _)) => {
+            Self::ExpressionFalse(values, _) => {
                 return format!("its condition is false: {values}").into();
             }
             Self::ValuesDiffer { .. } => "its condition is not met: a value differs (if)",
             Self::RunOutcome { has_succeeded: true, .. } => "the run has succeeded (when: failed)",
             Self::RunOutcome { .. } => "the run has not succeeded (when: succeeded)",
-            Self::Extension(SkipReasonExtension::NoWorkspace(_)) => "the workspace could not be prepared",
+            Self::NoWorkspace(_) => "the workspace could not be prepared",
             Self::RunStopped { .. } => "its run was cancelled or timed out",
             Self::HostUnavailable { .. } => "its host was offline, drained or unknown (if_offline: skip)",
             Self::FailureLimit { .. } => "too many other hosts had failed (stop_after_failures)",
@@ -217,14 +221,10 @@ impl SkipReason {
             Self::QuotaReached { .. } => {
                 "the tenant had reached its quota of open executions (quota: open_executions), or the limit on their parameter values"
             }
-            Self::Extension(SkipReasonExtension::MemoryFull(_)) => {
-                "the tenant or the cluster had reached its memory limit"
-            }
+            Self::MemoryFull(_) => "the tenant or the cluster had reached its memory limit",
             Self::Exhausted => "the task had reached its maximum number of runs (max_runs)",
             Self::ByHand => "it was skipped manually",
-            Self::Extension(SkipReasonExtension::Closed(_)) => {
-                "its occurrence was resolved, or another run had the work"
-            }
+            Self::Closed(_) => "its occurrence was resolved, or another run had the work",
             Self::Missed => "it could not be started on time (misfire policy)",
             Self::Overlap => "an earlier execution of the task had not ended (overlap: skip)",
             Self::OverlapQueueFull => {

@@ -4,7 +4,6 @@ use super::Event;
 use crate::activity::Activity;
 use crate::agent::loan::Lent;
 use crate::change::ChangeEvent;
-use crate::extension::EventExtension;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::security::SecurityEvent;
 use crate::timer::TimerOrigin;
@@ -77,7 +76,20 @@ impl Event {
             Self::TestResultsRecorded { .. } => "TestResultsRecorded",
             Self::Change(event, _) => event.name(),
             Self::WaitNoted(..) => "WaitNoted",
-            Self::Extension(event) => event.name(),
+            Self::Memory(event, _) => event.name(),
+            Self::Start(event, _) => event.name(),
+            Self::Bulk(event, _) => event.name(),
+            Self::Lease { event, .. } => event.name(),
+            Self::Date(event, _) => event.name(),
+            Self::Exemption { change, .. } => change.name(),
+            Self::DrainTerms { .. } => "AgentDrainTermsSet",
+            Self::Resolved { .. } => "OccurrenceResolved",
+            Self::OwnerChanged { .. } => "TaskOwnerChanged",
+            Self::ExecutionRedefined { .. } => "ExecutionRedefined",
+            Self::RunHeld { .. } => "RunHeld",
+            Self::StepSkipped { .. } => "StepSkipped",
+            Self::PoolMembers { .. } => "PoolMembersSet",
+            Self::MembersAssigned { .. } => "MembersAssigned",
         }
     }
 
@@ -120,18 +132,16 @@ impl Event {
             Self::Agent(event, _) => event.task(),
             Self::Timer(event, _) => Some(event.task()),
             Self::TestResultsRecorded { part, .. } => Some(part.task),
-            Self::Extension(
-                EventExtension::Exemption(_, task, _)
-                | EventExtension::Resolved(task, ..)
-                | EventExtension::OwnerChanged(task, ..)
-                | EventExtension::ExecutionRedefined(task, ..)
-                | EventExtension::MembersAssigned(task, ..)
-                | EventExtension::StepSkipped(task, ..)
-                | EventExtension::RunHeld(task, ..),
-            ) => Some(*task),
-            Self::Extension(EventExtension::Date(event, _)) => event.task(),
-            Self::Extension(_) if let Some((_, task, _)) = self.lease_event() => Some(task),
-            Self::Extension(_) => Some(self.start_event()?.subject()?.0),
+            Self::Exemption { task, .. }
+            | Self::Resolved { task, .. }
+            | Self::OwnerChanged { task, .. }
+            | Self::ExecutionRedefined { task, .. }
+            | Self::MembersAssigned { task, .. }
+            | Self::StepSkipped { task, .. }
+            | Self::RunHeld { task, .. } => Some(*task),
+            Self::Date(event, _) => event.task(),
+            Self::Lease { task, .. } => Some(*task),
+            Self::Start(event, _) => Some(event.subject()?.0),
             Self::Change(event, _) if let ChangeEvent::Restored(task, _) = **event => Some(task),
             _ => None,
         }
@@ -176,14 +186,12 @@ impl Event {
             | Self::TaskPriorityChanged { execution, .. }
             | Self::TaskReopened { execution, .. } => Some(*execution),
             Self::Placement(placement) => placement.execution(),
-            Self::Extension(
-                EventExtension::ExecutionRedefined(_, execution, ..)
-                | EventExtension::MembersAssigned(_, execution, ..)
-                | EventExtension::StepSkipped(_, execution, ..)
-                | EventExtension::RunHeld(_, execution, _),
-            ) => Some(*execution),
-            Self::Extension(_) if let Some((.., execution)) = self.lease_event() => Some(execution),
-            Self::Extension(_) => self.start_event()?.subject()?.1,
+            Self::ExecutionRedefined { execution, .. }
+            | Self::MembersAssigned { execution, .. }
+            | Self::StepSkipped { run: execution, .. }
+            | Self::RunHeld { run: execution, .. } => Some(*execution),
+            Self::Lease { execution, .. } => Some(*execution),
+            Self::Start(event, _) => event.subject()?.1,
             Self::Chain(run_event) => Some(run_event.run()),
             Self::Deadline(event) => event.execution(),
             Self::Workflow(event, _) => Some(event.execution()),

@@ -7,13 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::loan::Lent;
 use crate::codec::Since;
-use crate::counting::RunKind;
-use crate::extension::BindingExtension;
+use crate::counting::{Predecessor, RunDates, RunKind};
 use crate::identifier::ExecutionId;
+use crate::lease::HandBacks;
 use crate::limits::SMALL_VALUE_BYTES_MAX;
-use crate::sparse_box::SparseBox;
+use crate::replica::pool_members::Members;
+use crate::sparse_box::{Sparse as _, SparseBox, sparse};
 use crate::task::sealed::Sealed;
 use crate::timer::TimerOrigin;
+use crate::timestamp::Span;
 use crate::workflow::abbreviated_item;
 
 /// What distinguishes an execution from others of its task. All of its attempts and retries use the same.
@@ -54,12 +56,111 @@ pub struct Binding {
     /// For a step that repeats only what failed in an earlier round: the retry items of its first attempt.
     #[serde(with = "Since::<23>")]
     pub retry_items: Option<Sealed>,
-    /// The fields that were added after release 0.3.0.
+    /// The values that few executions have.
     #[serde(with = "Since::<24>")]
-    pub extension: SparseBox<BindingExtension>,
+    pub options: SparseBox<StartOptions>,
     /// Whether its run is regular.
     #[serde(with = "Since::<26>")]
     pub kind: RunKind,
+}
+
+/// How an execution was started, and the other values of a [`Binding`] that few executions have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartOptions {
+    /// The key of a job.
+    pub key: Option<Arc<str>>,
+    /// The delay of a job. The state drops it when it has passed.
+    pub delay: Option<Span>,
+    /// The priority with which it was started, instead of its task's.
+    pub priority: Option<u8>,
+    /// Whether `undo` started it. Unlike other instants of backfills, it takes turns with its task's executions.
+    pub is_catch_up: bool,
+    /// Why it may run despite enforced calendars. It is set after the execution has opened.
+    pub override_reason: Option<Arc<str>>,
+    /// Only in the state: a worker has handed it back without starting it, and it is not yet offered again.
+    pub is_returned: bool,
+    /// Its number among the runs of its task, if an attempt [may need it](crate::run_values).
+    pub number: Option<u64>,
+    /// Whether it takes turns with its task's executions even in a backfill or a manual retry.
+    pub is_exclusive: bool,
+    /// The names to which its start narrowed its task's `hosts`.
+    pub hosts: Option<Arc<BTreeSet<Arc<str>>>>,
+    /// For a step of a rollout: the host that goes through it, even if it runs elsewhere.
+    pub rollout_host: Option<Arc<str>>,
+    /// Whether its start will complete its parameters from the previous result.
+    pub awaits_watermarks: bool,
+    /// Whether that start makes it the run whose result the next one reads.
+    pub moves_watermarks: bool,
+    /// Whether it is the step that stands for the action of a task with a workspace but no steps.
+    pub is_whole_task: bool,
+    /// The headers of its start or of its caller, as a JSON object. A step uses those of its run.
+    pub headers: Option<Sealed>,
+    /// The parameters that were given with their default values. Any other explicit value shows by itself.
+    pub given_defaults: Option<Arc<BTreeSet<Arc<str>>>>,
+    /// Only in the state: the workers that have handed it back.
+    pub hand_backs: Option<Box<HandBacks>>,
+    /// Only in the state: the last attempt that was kept beyond its timeout.
+    pub overrun_token: Option<u64>,
+    /// Its shard, if its step has `split`.
+    pub shard: Option<Box<crate::workflow::split::TestShard>>,
+    /// Whether its latest manual retry changed its values, or gave its workflow the current definition.
+    #[serde(with = "Since::<25>")]
+    pub is_corrected: bool,
+    /// The members of pools that its latest attempt got.
+    #[serde(with = "Since::<25>")]
+    pub members: Option<Arc<Members>>,
+    /// See [`RunRole::dates`](crate::counting::RunRole::dates).
+    #[serde(with = "Since::<26>")]
+    pub dates: Option<RunDates>,
+    /// See [`RunRole::is_dated_step`](crate::counting::RunRole::is_dated_step).
+    #[serde(with = "Since::<26>")]
+    pub is_dated_step: bool,
+    /// Whether its requester has asked to repeat work.
+    #[serde(with = "Since::<26>")]
+    pub is_again: bool,
+    /// See [`RunRole::predecessor`](crate::counting::RunRole::predecessor).
+    #[serde(with = "Since::<26>")]
+    pub predecessor: Option<Predecessor>,
+}
+
+sparse! {
+    StartOptions {
+        key: None,
+        delay: None,
+        priority: None,
+        is_catch_up: false,
+        override_reason: None,
+        is_returned: false,
+        number: None,
+        is_exclusive: false,
+        hosts: None,
+        rollout_host: None,
+        awaits_watermarks: false,
+        moves_watermarks: false,
+        headers: None,
+        given_defaults: None,
+        hand_backs: None,
+        overrun_token: None,
+        shard: None,
+        is_whole_task: false,
+        is_corrected: false,
+        members: None,
+        dates: None,
+        is_again: false,
+        is_dated_step: false,
+        predecessor: None,
+    }
+}
+
+impl StartOptions {
+    /// The options of a binding, or the defaults.
+    #[must_use]
+    pub fn of(binding: Option<&Binding>) -> &Self {
+        match binding {
+            Some(binding) => &binding.options,
+            None => Self::NONE,
+        }
+    }
 }
 
 /// The step that waits for a called execution.

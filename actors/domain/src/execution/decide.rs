@@ -8,7 +8,7 @@ use crate::command::{AttemptOutcome, AttemptResult};
 use crate::event::{AttemptEnded, Event, GiveUpCause, RequeueCause};
 use crate::execution::failure::{Failure, FailureClass};
 use crate::limits::RETRY_AFTER_MAX;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::task::definition::{Definition, Delivery};
 use crate::task::rules::Requirement;
 use crate::timestamp::Timestamp;
@@ -161,7 +161,7 @@ pub fn revoked(execution: &Execution, cause: RequeueCause) -> Event {
     let losses = execution.losses.saturating_add(1);
     let limit = execution.rules.max_losses.unwrap_or(Definition::MAX_LOSSES);
     match cause.lost_token() {
-        Some(token) if losses >= limit && !planted::has(Bug::UnlimitedLosses) => {
+        Some(token) if losses >= limit && !Bug::UnlimitedLosses.is_planted() => {
             let cause = RequeueCause::TooManyLosses { token, losses, since: Since };
             Event::TaskLost { task, execution: id, cause }
         }

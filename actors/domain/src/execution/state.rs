@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::binding::{Binding, Caller};
+use super::binding::{Binding, Caller, StartOptions};
 use crate::agent::loan::Lent;
 use crate::agent::{AgentId, agent_id};
 use crate::codec::Since;
-use crate::extension::BindingExtension;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
 use crate::timestamp::{Span, Timestamp};
@@ -275,22 +274,21 @@ impl Execution {
 
     /// Whether it is in its task's backlog.
     pub(crate) fn is_backlog(&self) -> bool {
-        self.binding.as_ref().is_some_and(|binding| binding.is_backlog)
-            && !planted::has(Bug::ForgottenBacklog)
+        self.binding.as_ref().is_some_and(|binding| binding.is_backlog) && !Bug::ForgottenBacklog.is_planted()
     }
 
     /// The options with which it was started.
     #[must_use]
-    pub fn options(&self) -> &BindingExtension {
-        BindingExtension::of(self.binding.as_deref())
+    pub fn options(&self) -> &StartOptions {
+        StartOptions::of(self.binding.as_deref())
     }
 
     pub(crate) fn binding_mut(&mut self) -> &mut Binding {
         Arc::make_mut(self.binding.get_or_insert_default())
     }
 
-    pub(crate) fn change_options(&mut self, change: impl FnOnce(&mut BindingExtension)) {
-        self.binding_mut().extension.change(change);
+    pub(crate) fn change_options(&mut self, change: impl FnOnce(&mut StartOptions)) {
+        self.binding_mut().options.change(change);
     }
 
     /// Whether it waits for the end of its delay.

@@ -3,16 +3,17 @@
 use super::footprint;
 use crate::agent::{BatchSize, HostRequirement, HostSelector, Hosts};
 use crate::deadline::DeadlineRule;
-use crate::extension::{ActionExtension, RequirementExtension, StepExtension};
-use crate::task::action::{Action, ContainerAction, HttpAction, KubernetesJob, Mount, ProcessAction};
+use crate::task::action::{
+    Action, ContainerAction, HttpAction, KubernetesJob, Mount, ProcessAction, ProgramSetup,
+};
 use crate::task::claims::{Claims, Guard, PerKey};
 use crate::task::parameters::Parameter;
 use crate::task::retry_on::{Numbers, RetryOn};
 use crate::task::rules::{After, Requirement, Rules};
 use crate::task::script::Script;
 use crate::workflow::{
-    Approval, Axis, Call, CallAuthor, CheckoutOptions, Plan, PlannedStep, Step, StepWork, Workspace,
-    WorkspaceRun,
+    Approval, Axis, Call, CallAuthor, CheckoutOptions, Plan, PlannedStep, Step, StepOptions, StepWork,
+    Workspace, WorkspaceRun,
 };
 
 footprint! {
@@ -69,7 +70,7 @@ footprint! {
         heap: schema, default, from;
     }
     Step, 576 {
-        heap: name, work, needs, condition, matrix, retry_on, resources, hosts, extension;
+        heap: name, work, needs, condition, matrix, retry_on, resources, hosts, options;
         flat: when, max_parallel, timeout, retry, max_losses, is_finally;
     }
     Approval, 48 {
@@ -83,11 +84,11 @@ footprint! {
     CallAuthor, 72 {
         heap: subject, roles, groups;
     }
-    StepExtension, 120 {
+    StepOptions, 120 {
         heap: description, expression, exclude, rollout, wait, poll;
         flat: is_join, allows_failure, workspace, split, delivery, is_whole_task, reads_commit;
     }
-    ActionExtension, 304 {
+    ProgramSetup, 304 {
         heap: script, inherited, workspace, uses, path, secrets_in_artifacts, checkout, credentials;
         flat: reboots, millicpus, has_stdout_result;
     }
@@ -100,11 +101,11 @@ footprint! {
         flat: completion, junit;
     }
     ProcessAction, 296 {
-        heap: program, args, env, stdin, user, directory, artifacts, junit, extension;
+        heap: program, args, env, stdin, user, directory, artifacts, junit, setup;
         flat: limits, kill_grace;
     }
     ContainerAction, 288 {
-        heap: image, command, entrypoint, env, mounts, artifacts, junit, kubernetes, extension;
+        heap: image, command, entrypoint, env, mounts, artifacts, junit, kubernetes, setup;
         flat: limits, pull, kill_grace;
     }
     KubernetesJob, 72 {
@@ -133,14 +134,8 @@ footprint! {
         Self::Builtin | Self::Http | Self::Workflow { since: _ } | Self::Approval { since: _ } => [],
         Self::Process(name) | Self::Queue(name) | Self::Container(name, _) => [name],
         Self::Host(needs, _) => [needs],
-        Self::Extension(extension) => [extension],
-    }
-}
-
-footprint! {
-    match RequirementExtension, 40 {
         Self::Scripts(work, _) | Self::Reboot(work, _) => [work],
-        Self::Workspace(works, host, _) => [works, host],
+        Self::Workspace { works, host, since: _ } => [works, host],
     }
 }
 

@@ -12,13 +12,10 @@ use crate::command::{
 };
 use crate::deadline::Watch;
 use crate::event::SkipReason;
-use crate::execution::binding::{Binding, Caller};
+use crate::execution::binding::{Binding, Caller, StartOptions};
 use crate::execution::cause::Cause;
 use crate::execution::filter::ExecutionFilter;
 use crate::execution::state::{Execution, Grant, Holder, Occurrence, Stage, Status};
-use crate::extension::{
-    ActivityExtension, BackfillExtension, BindingExtension, CalendarExtension, SkipReasonExtension,
-};
 use crate::hook::{Hook, HookCredentials};
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::incident::{
@@ -33,8 +30,9 @@ use crate::record::Hash;
 use crate::replica::bytes_of_rules;
 use crate::schedule::calendar::{Calendar, Days, Window};
 use crate::security::{ApiKey, KeyLimits, SecretScope};
+use crate::start::BackfillValues;
 use crate::task::clock_skew::InstantRange;
-use crate::task::state::{Activity, Override, PauseTerms, Task};
+use crate::task::state::{Activity, Carryover, Override, PauseTerms, Task};
 use crate::test_exemption::{Exemption, Target};
 use crate::test_history::TestHistoryHead;
 use crate::timer::TimerOrigin;
@@ -52,14 +50,14 @@ footprint! {
         free: owner = "tasks share it";
     }
     Activity, 176 {
-        heap: open, overrides, clock_skew, pause, lent, moved_by, tests, extension;
+        heap: open, overrides, clock_skew, pause, lent, moved_by, tests, carryover;
         flat: last_execution, resumed_at, last_number;
     }
     PauseTerms, 32 {
         heap: reason;
         flat: until;
     }
-    ActivityExtension, 64 {
+    Carryover, 64 {
         heap: watermarks, exemptions;
         flat: latest_run;
     }
@@ -104,23 +102,19 @@ footprint! {
     }
     Binding, 208 {
         heap: parameters, step, matrix, requesters, host, lent, timer, title, caller, callee, retry_items,
-            extension;
+            options;
         flat: matrix_record, is_backlog, kind;
     }
-    BindingExtension, 160 {
+    StartOptions, 160 {
         heap: key, override_reason, hosts, rollout_host, headers, given_defaults, hand_backs, shard, members;
         flat: delay, priority, is_catch_up, is_returned, number, is_exclusive, awaits_watermarks,
             moves_watermarks, is_whole_task, overrun_token, is_corrected, dates, is_again, is_dated_step,
             predecessor;
     }
-    BackfillExtension, 64 {
+    BackfillValues, 64 {
         heap: given, of_schedules, positions;
         flat: kind, is_again;
         estimated: dates = dates.len() * size_of::<crate::counting::RunDates>();
-    }
-    CalendarExtension, 32 {
-        heap: dated_windows, edits, day_names;
-        flat: is_enforced, has_weekdays;
     }
     TimerOrigin, 32 {
         heap: key, set_by;
@@ -250,8 +244,8 @@ footprint! {
         heap: labels, owners;
     }
     Calendar, 136 {
-        heap: description, timezone, days, windows, extension;
-        flat: mode;
+        heap: description, timezone, days, windows, dated_windows, edits, day_names;
+        flat: mode, is_enforced, has_weekdays;
     }
     Window, 32 {
         heap: timezone;
@@ -308,11 +302,13 @@ footprint! {
         | Self::HostUnavailable { since: _ }
         | Self::FailureLimit { since: _ }
         | Self::RunOutcome { has_succeeded: _, since: _ }
-        | Self::Extension(SkipReasonExtension::MemoryFull(_) | SkipReasonExtension::NoWorkspace(_) | SkipReasonExtension::Closed(_)) => [],
+        | Self::MemoryFull(_)
+        | Self::NoWorkspace(_)
+        | Self::Closed(_) => [],
         Self::Forbidden { calendar: text }
         | Self::NeedUnsuccessful { step: text, status: _, since: _ }
         | Self::NotApproved { step: text, since: _ }
-        | Self::Extension(SkipReasonExtension::ExpressionFalse(text, _)) => [text],
+        | Self::ExpressionFalse(text, _) => [text],
     }
 }
 

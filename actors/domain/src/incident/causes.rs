@@ -9,9 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::{Detail, IncidentEvent, Kind, Signal, Subject, Tracker};
 use crate::codec::Since;
 use crate::execution::cause::{Cause, headline};
-use crate::extension::IncidentEventExtension::{CauseSeen, CausesReported};
 use crate::footprint::footprint;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::template::first_line;
 use crate::timestamp::{Span, Timestamp};
 
@@ -134,7 +133,7 @@ impl Causes {
 }
 
 pub(super) fn reported(subject: &Subject) -> IncidentEvent {
-    IncidentEvent::Extension(CausesReported(subject.clone(), Since))
+    IncidentEvent::CausesReported(subject.clone(), Since)
 }
 
 impl Tracker {
@@ -149,7 +148,7 @@ impl Tracker {
                     None => cause == Cause::of(&open.detail.reason),
                 };
 
-                if is_known && (!is_worse || Defect::IgnoredNewCase.is_planted()) {
+                if is_known && (!is_worse || Bug::IgnoredNewCase.is_planted()) {
                     return None;
                 }
 
@@ -159,9 +158,14 @@ impl Tracker {
                 let is_reported = *announce && !has_own_reminder && !is_first;
                 let event = if *is_worse { ERROR_CHANGED.into() } else { detail.event.clone() };
                 let detail = Detail { event, ..detail.clone() };
-                Some(IncidentEvent::Extension(CauseSeen(subject.clone(), detail, is_reported, Since)))
+                Some(IncidentEvent::CauseSeen {
+                    subject: subject.clone(),
+                    detail,
+                    announce: is_reported,
+                    since: Since,
+                })
             }
-            Signal::Clear { subject, .. } if !Defect::ForgottenCause.is_planted() => {
+            Signal::Clear { subject, .. } if !Bug::ForgottenCause.is_planted() => {
                 self.causes.get(subject)?.due_at().map(|_| reported(subject))
             }
             _ => None,

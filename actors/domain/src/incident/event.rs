@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Detail, Incident, Phase, Policy, Signal, Subject};
 use crate::codec::Since;
-use crate::extension::IncidentEventExtension;
 use crate::identifier::TaskId;
 use crate::timestamp::Timestamp;
 
@@ -91,6 +90,7 @@ pub enum Outcome {
 
 /// A change to a notification's incidents or outboxes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum IncidentEvent {
     /// The policy changed.
     Configured {
@@ -225,8 +225,30 @@ pub enum IncidentEvent {
         /// The format version.
         since: Since<18>,
     },
-    /// A variant that was added after release 0.3.0.
-    Extension(IncidentEventExtension),
+    /// A failure has a cause that its incident has not had.
+    CauseSeen {
+        /// The incident's subject.
+        subject: Subject,
+        /// The failure.
+        detail: Detail,
+        /// Whether the notification reports such failures.
+        announce: bool,
+        /// The format version that added this variant.
+        since: Since<24>,
+    },
+    /// The new causes of an incident were queued as one change.
+    CausesReported(Subject, Since<24>),
+    /// A job succeeded after a reported failure of its task.
+    SuccessSeen {
+        /// The incident's subject.
+        subject: Subject,
+        /// The success.
+        detail: Detail,
+        /// Whether the notification reports recoveries.
+        announce: bool,
+        /// The format version that added this variant.
+        since: Since<24>,
+    },
 }
 
 impl IncidentEvent {
@@ -250,9 +272,9 @@ impl IncidentEvent {
             Self::Recovered { .. } => "DestinationRecovered",
             Self::Resent { .. } | Self::CaughtUp { .. } => "NotificationResent",
             Self::Discarded { .. } => "NotificationDiscarded",
-            Self::Extension(IncidentEventExtension::CauseSeen(..)) => "IncidentCauseSeen",
-            Self::Extension(IncidentEventExtension::CausesReported(..)) => "IncidentCausesReported",
-            Self::Extension(IncidentEventExtension::SuccessSeen(..)) => "IncidentSuccessSeen",
+            Self::CauseSeen { .. } => "IncidentCauseSeen",
+            Self::CausesReported(..) => "IncidentCausesReported",
+            Self::SuccessSeen { .. } => "IncidentSuccessSeen",
         }
     }
 }

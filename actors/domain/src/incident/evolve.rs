@@ -9,8 +9,7 @@ use super::{
     Acknowledgement, Change, Destination, Detail, Incident, IncidentEvent, Kind, Log, Outbox, Phase, Policy,
     Subject, Tracker,
 };
-use crate::extension::IncidentEventExtension;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::RecordHeader;
 use crate::timestamp::Timestamp;
 
@@ -95,29 +94,29 @@ impl Tracker {
             IncidentEvent::Discarded { destination, messages, .. } => {
                 self.change_outbox(destination, |outbox| outbox.discard(messages));
             }
-            IncidentEvent::Extension(event) => self.evolve_extension(origin, event),
+            IncidentEvent::CauseSeen { subject, detail, announce, .. } => {
+                self.add_cause(at, subject, detail, *announce)
+            }
+            IncidentEvent::SuccessSeen { subject, detail, announce, .. } => {
+                let held = Some((detail.clone(), *announce));
+                self.recoveries.insert(subject.clone(), Recovery { at, held });
+            }
+            IncidentEvent::CausesReported(subject, _) => self.report_causes(origin, subject),
         }
         self.remove_unused_changes();
     }
 
-    fn evolve_extension(&mut self, origin: Origin<'_>, event: &IncidentEventExtension) {
-        match event {
-            IncidentEventExtension::CauseSeen(subject, detail, announce, _) => {
-                let Some(open) = self.incidents.get(subject) else { return };
-                let first = || Causes::after(&open.detail, origin.at);
-                self.causes.entry(subject.clone()).or_insert_with(first).add(detail, *announce);
-            }
-            IncidentEventExtension::SuccessSeen(subject, detail, announce, _) => {
-                let held = Some((detail.clone(), *announce));
-                self.recoveries.insert(subject.clone(), Recovery { at: origin.at, held });
-            }
-            IncidentEventExtension::CausesReported(subject, _) => {
-                let detail = self.causes.get_mut(subject).and_then(|causes| causes.report(origin.at));
-                let Some((detail, open)) = detail.zip(self.incidents.get(subject).cloned()) else { return };
-                let change = Change { detail, ..open.change(subject, Phase::Reminder) };
-                self.queue(origin, change, 1, |to| open.has_reached(to) && !to.is_pager);
-            }
-        }
+    fn add_cause(&mut self, at: Timestamp, subject: &Subject, detail: &Detail, announce: bool) {
+        let Some(open) = self.incidents.get(subject) else { return };
+        let first = || Causes::after(&open.detail, at);
+        self.causes.entry(subject.clone()).or_insert_with(first).add(detail, announce);
+    }
+
+    fn report_causes(&mut self, origin: Origin<'_>, subject: &Subject) {
+        let detail = self.causes.get_mut(subject).and_then(|causes| causes.report(origin.at));
+        let Some((detail, open)) = detail.zip(self.incidents.get(subject).cloned()) else { return };
+        let change = Change { detail, ..open.change(subject, Phase::Reminder) };
+        self.queue(origin, change, 1, |to| open.has_reached(to) && !to.is_pager);
     }
 
     fn change_outbox(&mut self, destination: &str, change: impl FnOnce(&mut Outbox)) {
@@ -215,7 +214,7 @@ impl Tracker {
             let others = self.outboxes.values_mut().filter(|outbox| !outbox.destination.is_pager);
             others.for_each(|outbox| outbox.withdraw(subject));
         }
-        let is_forgotten = |to: &Destination| planted::has(Bug::UnclosedEscalation) && to.step > 0;
+        let is_forgotten = |to: &Destination| Bug::UnclosedEscalation.is_planted() && to.step > 0;
         self.queue(origin, change, 1, |to| {
             ended.has_reached(to) && (announce || to.is_pager) && !is_forgotten(to)
         });

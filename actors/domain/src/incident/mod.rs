@@ -23,7 +23,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
-use crate::extension::KindExtension;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
@@ -36,6 +35,7 @@ pub use tracker::{Acknowledgement, Change, ChangedIncident, Incident, Tracker};
 
 /// The kind of problem that an incident is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Kind {
     /// A task's executions fail.
     Failure,
@@ -63,8 +63,20 @@ pub enum Kind {
     Blocked(Since<23>),
     /// The cluster fires without knowing which tenants have moved to a shard.
     Shard(Since<23>),
-    /// A variant that was added after release 0.3.0.
-    Extension(KindExtension),
+    /// The tenant or the cluster is near its memory limit.
+    Memory(Since<24>),
+    /// Workers keep handing back jobs of a task.
+    Declined(Since<24>),
+    /// Runs have waited too long for the same thing.
+    Waiting(Since<26>),
+    /// Tasks can no longer run.
+    Stopped(Since<26>),
+    /// The system has cancelled or skipped a task's latest run.
+    Cancelled(Since<26>),
+    /// A run has left out hosts.
+    LeftOut(Since<26>),
+    /// A key, a certificate or a calendar runs out.
+    Expiring(Since<26>),
 }
 
 words!(Kind {
@@ -81,20 +93,19 @@ words!(Kind {
     "duplicate" => Duplicate(Since),
     "blocked" => Blocked(Since),
     "shard" => Shard(Since),
-    "memory" => Extension(KindExtension::Memory(Since)),
-    "declined" => Extension(KindExtension::Declined(Since)),
-    "waiting" => Extension(KindExtension::Waiting(Since)),
-    "stopped" => Extension(KindExtension::Stopped(Since)),
-    "cancelled" => Extension(KindExtension::Cancelled(Since)),
-    "left_out" => Extension(KindExtension::LeftOut(Since)),
-    "expiring" => Extension(KindExtension::Expiring(Since)),
+    "memory" => Memory(Since),
+    "declined" => Declined(Since),
+    "waiting" => Waiting(Since),
+    "stopped" => Stopped(Since),
+    "cancelled" => Cancelled(Since),
+    "left_out" => LeftOut(Since),
+    "expiring" => Expiring(Since),
 });
 
 impl Kind {
     /// Whether the problem lasts between its events. Otherwise a reminder needs another occurrence of it.
     fn is_ongoing(self) -> bool {
-        use KindExtension::{Cancelled, LeftOut};
-        !matches!(self, Self::Missed | Self::Late | Self::Extension(Cancelled(_) | LeftOut(_)))
+        !matches!(self, Self::Missed | Self::Late | Self::Cancelled(_) | Self::LeftOut(_))
     }
 }
 

@@ -9,7 +9,7 @@ use super::{Detail, Kind, Signal, Subject, Tracker};
 use crate::agent::{is_node_host, node_host};
 use crate::codec::Since;
 use crate::identifier::NodeId;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::timestamp::{Span, Timestamp};
 
@@ -53,7 +53,7 @@ impl NodeWatch {
             self.silent.push((node, since));
             let subject = Subject::named(Kind::Agent(Since), node_host(node));
             let is_dead =
-                monotonic.0 >= since.0 + NODE_OFFLINE_AFTER.0 || Defect::EarlyNodeIncident.is_planted();
+                monotonic.0 >= since.0 + NODE_OFFLINE_AFTER.0 || Bug::EarlyNodeIncident.is_planted();
             if is_dead && !tracker.incidents().contains_key(&subject) {
                 let reason = "the node has held no lease for a minute; see `escapement cluster status`";
                 let detail = detail("AgentOffline", &subject.name, reason);

@@ -16,7 +16,7 @@ use crate::limits::{
     MESSAGE_CAUSES_APART_MAX, MESSAGE_DELAY_MAX, MESSAGE_GATHER_PERIOD, MESSAGE_ITEMS_MAX,
     OUTBOX_NOTICES_MAX, OUTBOX_SUBJECTS_MAX, UNDELIVERED_ITEMS_MAX,
 };
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::timestamp::Timestamp;
 
 /// Unsent reports of new causes for one subject. The oldest is dropped.
@@ -176,7 +176,7 @@ impl Outbox {
         let items = self.pending.entry(topic.clone()).or_default();
         let unsent = items.iter().find(|item| item.phase.is_start()).map(|item| item.incident);
         let is_unsent = unsent == Some(incident.number);
-        if planted::has(Bug::SwallowedReopening) && phase.is_start() && !items.is_empty() {
+        if Bug::SwallowedReopening.is_planted() && phase.is_start() && !items.is_empty() {
             return;
         }
         match phase {

@@ -9,9 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Detail, IncidentEvent, Signal, Subject, Tracker};
 use crate::codec::Since;
-use crate::extension::IncidentEventExtension::SuccessSeen;
 use crate::footprint::footprint;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::timestamp::{Span, Timestamp};
 
 const STABLE_PERIOD: Span = Span::minutes(5);
@@ -45,10 +44,14 @@ impl Tracker {
             return Vec::new();
         }
 
-        let mut events =
-            vec![IncidentEvent::Extension(SuccessSeen(subject.clone(), detail.clone(), announce, Since))];
+        let mut events = vec![IncidentEvent::SuccessSeen {
+            subject: subject.clone(),
+            detail: detail.clone(),
+            announce,
+            since: Since,
+        }];
         if self.recoveries.get(subject).is_none_or(|last| last.at.plus(STABLE_PERIOD) <= reported_at)
-            || Defect::UnheldRecovery.is_planted()
+            || Bug::UnheldRecovery.is_planted()
         {
             events.extend(self.recover(subject, detail, announce));
         }

@@ -10,7 +10,7 @@ use super::recoveries::Recovery;
 use super::{Destination, Detail, Kind, Outbox, Phase, Policy, Subject};
 use crate::codec::Since;
 use crate::footprint::footprint;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::timestamp::{Span, Timestamp};
 
 /// The incidents and outboxes of one notification.
@@ -182,7 +182,7 @@ impl Tracker {
         {
             return None;
         }
-        if planted::has(Bug::EscalationAwaitsDelivery)
+        if Bug::EscalationAwaitsDelivery.is_planted()
             && self.outboxes.values().any(|outbox| outbox.next_message().is_some())
         {
             return None;

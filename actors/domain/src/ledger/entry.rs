@@ -10,7 +10,6 @@ pub(super) use crate::day::DAY_MILLIS;
 pub use crate::day::Day;
 use crate::event::SkipReason;
 use crate::execution::state::{Occurrence, Status};
-use crate::extension::SkipReasonExtension;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::task::definition::MisfirePolicy;
 use crate::timestamp::{Span, Timestamp};
@@ -86,16 +85,16 @@ impl Cause {
     pub fn of_skip(reason: &SkipReason) -> Option<Self> {
         match reason {
             SkipReason::Overlap | SkipReason::OverlapQueueFull => Some(Self::Overlap),
-            SkipReason::TooManyOpen
-            | SkipReason::QuotaReached { .. }
-            | SkipReason::Extension(SkipReasonExtension::MemoryFull(_)) => Some(Self::Limit),
+            SkipReason::TooManyOpen | SkipReason::QuotaReached { .. } | SkipReason::MemoryFull(_) => {
+                Some(Self::Limit)
+            }
             SkipReason::Missed => Some(Self::Misfire),
             SkipReason::OwnerDisabled { .. } => Some(Self::OwnerDisabled),
             SkipReason::HostUnavailable { .. } => Some(Self::NoHost),
             SkipReason::Unsuccessful { .. } => Some(Self::Predecessor),
             SkipReason::Forbidden { .. }
             | SkipReason::ByHand
-            | SkipReason::Extension(SkipReasonExtension::Closed(_))
+            | SkipReason::Closed(_)
             | SkipReason::Paused
             | SkipReason::Exhausted
             | SkipReason::NoneFailed => None,
@@ -106,9 +105,8 @@ impl Cause {
             | SkipReason::RunStopped { .. }
             | SkipReason::FailureLimit { .. }
             | SkipReason::RunOutcome { .. }
-            | SkipReason::Extension(
-                SkipReasonExtension::ExpressionFalse(..) | SkipReasonExtension::NoWorkspace(_),
-            ) => None,
+            | SkipReason::ExpressionFalse(..)
+            | SkipReason::NoWorkspace(_) => None,
         }
     }
 

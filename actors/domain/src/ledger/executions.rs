@@ -7,9 +7,8 @@ use super::task::OpenRun;
 use crate::counting::RunRole;
 use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::state::{CancelCause, Occurrence, Status};
-use crate::extension::EventExtension;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::timestamp::Timestamp;
 use crate::workflow::{KeptStep, SkipCause, StepSkip, WorkflowEvent};
 
@@ -26,7 +25,7 @@ impl Fold<'_> {
             Event::TaskCompleted { execution, ref ended, .. } => {
                 self.succeed(task, execution, ended.finished_at.min(self.at));
             }
-            Event::TaskFailed { execution, ref ended, .. } if Defect::DoneFailure.is_planted() => {
+            Event::TaskFailed { execution, ref ended, .. } if Bug::DoneFailure.is_planted() => {
                 self.succeed(task, execution, ended.finished_at);
             }
             Event::TaskTimedOut { execution, cause: GiveUpCause::NoPing { .. }, .. } => {
@@ -50,7 +49,7 @@ impl Fold<'_> {
                 }
                 self.cancel(task, execution, cause);
             }
-            Event::Extension(EventExtension::StepSkipped(_, run, ref skip, _)) => {
+            Event::StepSkipped { run, ref skip, .. } => {
                 self.note_skipped_step(task, run, skip);
             }
             Event::Workflow(WorkflowEvent::WorkflowResumed { run, ref kept, .. }, _) => {
@@ -193,7 +192,7 @@ impl Fold<'_> {
             (SkipReason::Unsuccessful { task: predecessor, .. }, _) => {
                 return self.inherit_skip(task, *predecessor, entry);
             }
-            _ if Defect::ExcusedSkip.is_planted() => Excuse::outcome("skipped", self.actor, None),
+            _ if Bug::ExcusedSkip.is_planted() => Excuse::outcome("skipped", self.actor, None),
             (SkipReason::Missed, Some(cause)) => {
                 self.task(task).paused_at(at).unwrap_or(Outcome::NotRun(cause))
             }

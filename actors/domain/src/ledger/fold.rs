@@ -15,7 +15,6 @@ use crate::command::Change;
 use crate::counting::RunRole;
 use crate::event::{CorrectionEvent, Event, PauseCause, RunEvent};
 use crate::execution::state::Occurrence;
-use crate::extension::EventExtension;
 use crate::identifier::{TaskId, TenantId};
 use crate::record::Record;
 use crate::replica::Replica;
@@ -250,7 +249,7 @@ impl Fold<'_> {
                 }
             }
             Event::Chain(RunEvent::RunCancelled { run, .. }) => self.cancel_successors(task, run),
-            Event::Extension(EventExtension::Start(ref event, _))
+            Event::Start(ref event, _)
                 if let StartEvent::BackfillValues(_, backfill, values) = &**event
                     && values.given.is_some()
                     && values.dates.is_empty() =>
@@ -259,7 +258,7 @@ impl Fold<'_> {
                 backfills.insert(0, *backfill);
                 backfills.truncate(BACKFILLS_MAX);
             }
-            Event::Extension(EventExtension::Resolved(_, at, ref reason, _)) => {
+            Event::Resolved { at, ref reason, .. } => {
                 self.resolve(task, at, Resolution { by: actor.clone(), reason: reason.clone(), at: now });
             }
             _ => {}

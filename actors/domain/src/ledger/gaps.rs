@@ -12,7 +12,7 @@ use super::view::Reader;
 use super::{EXCEPTIONS_MAX, LISTED_PER_DAY_MAX};
 use crate::event::CorrectionEvent;
 use crate::identifier::TaskId;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::schedule::{BusinessClock, CalendarLookup, Schedule};
 use crate::timestamp::{Span, Timestamp};
 
@@ -206,8 +206,8 @@ impl Fold<'_> {
         }
 
         let has_period = row.monitor.is_some_and(|monitor| monitor.has_period);
-        let misfire = (!has_period && !Defect::ForgottenMisfire.is_planted())
-            .then_some(Outcome::NotRun(Cause::Misfire));
+        let misfire =
+            (!has_period && !Bug::ForgottenMisfire.is_planted()).then_some(Outcome::NotRun(Cause::Misfire));
         let stretch = |(at, count)| {
             let outcome = excuse.cloned().or_else(|| row.paused_at(at)).or_else(|| misfire.clone())?;
             Some((row.entry(task, at, outcome), count))

@@ -9,7 +9,7 @@ use super::view::Reader;
 use super::{PROBLEM_LISTED_FOR, RARE_PER_DAY_MAX};
 use crate::collecting::SharedSort as _;
 use crate::identifier::TaskId;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::task::state::LastExecution;
 use crate::timestamp::{Span, Timestamp};
 
@@ -93,8 +93,7 @@ impl Reader<'_> {
         let is_earlier = |entry: &&Entry| entry.is_problem() && current.is_none_or(|it| entry.at < it.at);
         let mut open = Vec::from_iter(week.iter().filter(is_earlier).cloned());
         let mut recent_failure = None;
-        if !open.is_empty() && (is_crowded || self.is_frequent(task) || Defect::ForgottenProblem.is_planted())
-        {
+        if !open.is_empty() && (is_crowded || self.is_frequent(task) || Bug::ForgottenProblem.is_planted()) {
             recent_failure = open.pop().filter(|it| current.is_none() && self.now.since(it.at) <= RECENT);
             open.clear();
         }

@@ -15,7 +15,7 @@ use crate::event::{Event, SkipReason};
 use crate::execution::binding::Binding;
 use crate::execution::state::{CancelCause, Holder, Occurrence};
 use crate::identifier::{ExecutionId, TaskId};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::timestamp::Timestamp;
 
 /// The waiting executions without a host that a task follows. The oldest ones are enough to recognize a long wait.
@@ -56,7 +56,7 @@ impl Part {
         let Occurrence::Step { run, round, .. } = occurrence else { return None };
         let binding = binding?;
         // The hosts of a rollout also have steps that run elsewhere. Those are skipped with their host.
-        let place = match binding.host.as_ref().or(binding.extension.rollout_host.as_ref()) {
+        let place = match binding.host.as_ref().or(binding.options.rollout_host.as_ref()) {
             Some(host) => Place::Host(host.clone()),
             None => Place::Step(binding.step.clone()?),
         };
@@ -217,7 +217,7 @@ impl Fold<'_> {
 
     /// Whether some work of a task has waited beyond the grace period, and none runs or has started meanwhile.
     fn is_stuck(&mut self, task: TaskId) -> bool {
-        if Defect::ToleratedStuckRun.is_planted() {
+        if Bug::ToleratedStuckRun.is_planted() {
             return false;
         }
         let now = self.at;

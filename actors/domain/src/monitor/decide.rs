@@ -3,7 +3,7 @@
 use super::state::{Expectation, Monitor, MonitorRun, MonitorState};
 use super::{EARLY_PING_MAX, PingKind};
 use crate::execution::state::Occurrence;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::task::state::{Phase, Task};
 use crate::timestamp::{Span, Timestamp};
 
@@ -43,10 +43,8 @@ pub fn after_ping(monitor: &Monitor, task: &Task, kind: PingKind, now: Timestamp
         (PingKind::Log, unchanged) => unchanged,
         // The run's own deadline takes over.
         (PingKind::Start, _) => None,
-        (_, Some(ping)) if planted::has(Bug::PingCountsAhead) => {
-            one_period_after(monitor, task, ping.at, now)
-        }
-        (_, Some(ping)) if planted::has(Bug::FixedPeriod) && !ping.is_overdue => Some(ping),
+        (_, Some(ping)) if Bug::PingCountsAhead.is_planted() => one_period_after(monitor, task, ping.at, now),
+        (_, Some(ping)) if Bug::FixedPeriod.is_planted() && !ping.is_overdue => Some(ping),
         (PingKind::Success | PingKind::Fail, _) => one_period_after(monitor, task, now, now),
     }
 }

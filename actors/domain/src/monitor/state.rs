@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::messages::{MonitorEvent, PingKind};
 use crate::event::Event;
 use crate::identifier::ExecutionId;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::task::definition::Definition;
 use crate::task::trigger::Trigger;
 use crate::timestamp::{Span, Timestamp};
@@ -54,7 +54,7 @@ impl MonitorSettings {
             _ => None,
         };
         let run_limit = match definition.timeout {
-            chosen if definition.extension.has_own_run_limit => chosen,
+            chosen if definition.has_own_run_limit => chosen,
             // A migrated job may rely on the default timeout, so a short grace period must not cut it.
             Definition::TIMEOUT if is_migrated => grace.max(Definition::TIMEOUT),
             Definition::TIMEOUT => grace,
@@ -158,7 +158,7 @@ impl Monitor {
     #[must_use]
     pub fn deadline(&self) -> Option<Timestamp> {
         let becomes_late = self.expectation.filter(|ping| !ping.is_overdue).map(|ping| ping.at);
-        let runs = self.runs.iter().filter(|_| !planted::has(Bug::EndlessRun)).map(|run| self.end_of(run));
+        let runs = self.runs.iter().filter(|_| !Bug::EndlessRun.is_planted()).map(|run| self.end_of(run));
         runs.chain(becomes_late).chain(self.grace_ends_at()).min()
     }
 

@@ -17,11 +17,10 @@ use super::security::{Security, StoredApiKey};
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
-use crate::extension::RejectionExtension;
 use crate::footprint::footprint;
 use crate::identifier::TenantId;
 use crate::limits::{API_KEYS_MAX, REPLACED_SECRETS_MAX};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
 use crate::security::{API_KEY_SUBJECT, ApiKey, SecurityEvent, Suspension};
@@ -86,7 +85,7 @@ impl StoredApiKey {
     /// # Errors
     /// [`KeyRefusal`].
     pub fn check(&self, digest: &[u8; 32], now: Timestamp) -> Result<(), KeyRefusal> {
-        let valid_at = if Defect::EndlessOverlap.is_planted() { self.issued_at() } else { now };
+        let valid_at = if Bug::EndlessOverlap.is_planted() { self.issued_at() } else { now };
         if self.key.digest != *digest && !self.overlapping(valid_at).any(|it| it.digest == *digest) {
             return Err(KeyRefusal::Unknown);
         }
@@ -218,7 +217,7 @@ impl ApplyContext<'_> {
         let has_lost_access =
             security.is_disabled(self.tenant, &caller) || key.is_some_and(|it| !it.suspensions.is_empty());
         if has_lost_access && self.replica.supports(Capability::KeySuspensions) {
-            return Err(Rejection::Extension(RejectionExtension::LostAccess(caller, Since)));
+            return Err(Rejection::LostAccess(caller, Since));
         }
         Ok(())
     }
@@ -296,7 +295,7 @@ impl ApplyContext<'_> {
                 && !kept.contains(&stored.key.name)
         });
 
-        if !names.is_empty() && !Defect::SurvivingSecret.is_planted() {
+        if !names.is_empty() && !Bug::SurvivingSecret.is_planted() {
             let event = SecurityEvent::ApiKeyOverlapsEnded { names, subject: subject.clone(), since: Since };
             self.record(tenant, Event::Security(event));
         }

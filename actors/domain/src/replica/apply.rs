@@ -14,12 +14,11 @@ use crate::command::Request::{self, JoinWorker};
 use crate::command::{Client, Command, ExecutionSelection, Origin};
 use crate::event::{CorrectionEvent, Event};
 use crate::execution::state::{Execution, Holder, Occurrence};
-use crate::extension::{BackfillExtension, RequestExtension};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{EXECUTIONS_CHOSEN_MAX, GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
 use crate::record::{Record, RecordHeader, StreamLink, version_of};
 use crate::response::{Accepted, CommandResponse, Rejection};
-use crate::start::{FireKind, Way};
+use crate::start::{BackfillValues, FireKind, Way};
 use crate::task::state::Stream;
 use crate::timestamp::{Stamp, Timestamp};
 use crate::workflow::WorkflowRequest;
@@ -421,7 +420,7 @@ impl<'a> ApplyContext<'a> {
             Request::FireMoved(items) => self.fire_moved(items),
             Request::MissMoved(items) => self.miss_moved(items),
             Request::Backfill { task, instants, concurrency } => {
-                self.backfill(Way::Backfill, *task, instants, *concurrency, &BackfillExtension::default())
+                self.backfill(Way::Backfill, *task, instants, *concurrency, &BackfillValues::default())
             }
             Request::PublishEvent { name, payload } => self.publish(name, payload),
             Request::CancelBackfill { task, backfill } => self.cancel_backfill(*task, *backfill),
@@ -446,22 +445,14 @@ impl<'a> ApplyContext<'a> {
             Request::ChooseExecutions(selection) => choose(selection),
             Request::DrainNode { node, drained } => self.drain_node(*node, *drained),
             Request::Refuse { pointer, detail } => Err(unschedulable(pointer, detail)),
-            Request::Lease { queue, worker, most, lease, wait } => {
-                self.lease(queue, &Holder::Outside { worker: worker.clone(), lease: *lease }, *most, *wait)
-            }
-            Request::CompleteAttempt { execution: id, token, outcome } => {
-                self.complete(*id, *token, outcome, &[])
-            }
-            Request::CompleteWithArtifacts(delivery, _) => {
-                let (id, token, outcome, artifacts) = &**delivery;
-                self.complete(*id, *token, outcome, artifacts)
-            }
+            Request::Lease { .. }
+            | Request::CompleteAttempt { .. }
+            | Request::CompleteWithArtifacts(..)
+            | Request::ReportProgress { .. }
+            | Request::HandBack { .. } => self.worker_request(request),
             Request::NoteWaits(firsts, _) => self.note_waits(firsts),
             Request::RecordTests(part, _) => self.record_tests(part),
             Request::CompleteAttempts(completions, _) => self.complete_all(completions),
-            Request::ReportProgress { execution, token, percent, message, of_node } => {
-                self.progress(*execution, *token, *of_node, *percent, message.clone())
-            }
             Request::EndLeases(ends) => self.end_leases(ends),
             Request::Take(claim) => self.take_one(claim),
             Request::AttendanceOver(over) => self.end_attendance(over),
@@ -475,7 +466,18 @@ impl<'a> ApplyContext<'a> {
             Request::ExpireTasks(slots, _) => self.expire_tasks(slots),
             Request::Agent(request, _) => self.agent(request),
             Request::Alert(request) => self.alert(request),
-            Request::Extension(request) => self.execute_extension(request),
+            Request::Memory(request, _) => Ok(self.memory(*request)),
+            Request::Start(request, _) => self.start_request(request),
+            Request::Bulk(request, _) => self.bulk_request(request),
+            Request::Exemption { change, task, .. } => self.change_exemption(*task, change),
+            Request::DrainAgent { name, terms, .. } => self.drain_agent(name, Some(terms)),
+            Request::Resolve { task, at, reason, .. } => self.resolve_occurrence(*task, *at, reason),
+            Request::ChangeOwner { task, owner, version, .. } => self.change_owner(*task, owner, *version),
+            Request::Date(request, _) => self.date_request(request),
+            Request::Redefine { task, version, jobs, .. } => self.redefine(*task, *version, jobs),
+            Request::PutPool { name, capacity, members, .. } => self.put_pool(name, *capacity, Some(members)),
+            Request::SkipStep { run, skip, .. } => self.skip_waiting_step(*run, skip),
+            Request::EndDrains(now, _) => Ok(self.end_drains(*now)),
             Request::Quota(request) => self.put_quota(request),
             Request::DeleteTenant(request) => self.delete_tenant(&request.tenant),
             Request::TellSettings(reported) => self.record_settings(reported.node, &reported.settings),
@@ -484,35 +486,39 @@ impl<'a> ApplyContext<'a> {
             Request::CheckDeadlines { checks, .. } => self.check_deadlines(checks),
             Request::ReportQueues { unattended, attended, .. } => self.report_queues(unattended, attended),
             Request::Monitor(request) => self.monitor(request),
-            Request::Workflow(WorkflowRequest::Run { task, parameters }, _) => {
-                self.run(*task, Way::Manual, &[Some(parameters.clone())])
-            }
-            Request::Workflow(WorkflowRequest::RunMany { task, parameters, .. }, _) => {
-                self.run(*task, Way::Bulk, parameters)
-            }
-            Request::Workflow(WorkflowRequest::Decide(decision), _) => self.decide_approval(decision),
+            Request::Workflow(request, _) => self.workflow_request(request),
         }
     }
 
-    fn execute_extension(&mut self, request: &RequestExtension) -> Result<Accepted, Rejection> {
+    fn worker_request(&mut self, request: &Request) -> Result<Accepted, Rejection> {
         match request {
-            RequestExtension::Memory(request, _) => Ok(self.memory(*request)),
-            RequestExtension::Start(request, _) => self.start_request(request),
-            RequestExtension::Bulk(request, _) => self.bulk_request(request),
-            RequestExtension::Exemption(change, task, _) => self.change_exemption(*task, change),
-            RequestExtension::DrainAgent(name, terms, _) => self.drain_agent(name, Some(terms)),
-            RequestExtension::HandBack(it, _) => self.hand_back(it.0, it.1, Some(&it.2)),
-            RequestExtension::Resolve(task, at, reason, _) => self.resolve_occurrence(*task, *at, reason),
-            RequestExtension::ChangeOwner(task, owner, version, _) => {
-                self.change_owner(*task, owner, *version)
+            Request::Lease { queue, worker, most, lease, wait } => {
+                self.lease(queue, &Holder::Outside { worker: worker.clone(), lease: *lease }, *most, *wait)
             }
-            RequestExtension::Date(request, _) => self.date_request(request),
-            RequestExtension::Redefine(task, version, jobs, _) => self.redefine(*task, *version, jobs),
-            RequestExtension::PutPool(name, capacity, members, _) => {
-                self.put_pool(name, *capacity, Some(members))
+            Request::CompleteAttempt { execution: id, token, outcome } => {
+                self.complete(*id, *token, outcome, &[])
             }
-            RequestExtension::SkipStep(run, skip, _) => self.skip_waiting_step(*run, skip),
-            RequestExtension::EndDrains(now, _) => Ok(self.end_drains(*now)),
+            Request::CompleteWithArtifacts(delivery, _) => {
+                let (id, token, outcome, artifacts) = &**delivery;
+                self.complete(*id, *token, outcome, artifacts)
+            }
+            Request::ReportProgress { execution, token, percent, message, of_node } => {
+                self.progress(*execution, *token, *of_node, *percent, message.clone())
+            }
+            Request::HandBack { execution, token, reason, .. } => {
+                self.hand_back(*execution, *token, Some(reason))
+            }
+            _ => unreachable!("`execute` passes only these requests"),
+        }
+    }
+
+    fn workflow_request(&mut self, request: &WorkflowRequest) -> Result<Accepted, Rejection> {
+        match request {
+            WorkflowRequest::Run { task, parameters } => {
+                self.run(*task, Way::Manual, &[Some(parameters.clone())])
+            }
+            WorkflowRequest::RunMany { task, parameters, .. } => self.run(*task, Way::Bulk, parameters),
+            WorkflowRequest::Decide(decision) => self.decide_approval(decision),
         }
     }
 

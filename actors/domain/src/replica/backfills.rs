@@ -22,14 +22,13 @@ use crate::counting::{RunKind, RunRole};
 use crate::event::Event;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence};
-use crate::extension::BackfillExtension;
 use crate::footprint::{Counted, account, footprint};
 use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{BACKFILL_CONCURRENCY_MAX, BACKFILL_INSTANTS_MAX, BACKFILLS_PER_TASK_MAX};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
-use crate::start::{StartEvent, Way};
+use crate::start::{BackfillValues, StartEvent, Way};
 use crate::task::parameters;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
@@ -60,15 +59,15 @@ pub struct Backfill {
     /// Who started it.
     #[serde(with = "Since::<23>")]
     pub requested_by: Option<Arc<str>>,
-    /// The fields that were added after release 0.3.0.
+    /// The values of its runs.
     #[serde(with = "Since::<24>")]
-    pub extension: BackfillExtension,
+    pub values: BackfillValues,
 }
 
 footprint! {
     Backfill, 192 {
         tenant: tenant;
-        heap: correlation_id, requested_by, extension;
+        heap: correlation_id, requested_by, values;
         flat: task, slot, started_at, range, concurrency, open;
         estimated: total = *total as usize * Timestamp::SIZE;
         free: left = "it keeps the room of `total` instants";
@@ -77,8 +76,7 @@ footprint! {
 
 impl Backfill {
     pub(super) fn bytes(&self) -> usize {
-        let BackfillExtension { given, of_schedules, positions, dates, kind: _, is_again: _ } =
-            &self.extension;
+        let BackfillValues { given, of_schedules, positions, dates, kind: _, is_again: _ } = &self.values;
         let values: usize = of_schedules.iter().map(|values| size_of_value(values.as_ref())).sum();
         RUN_BYTES
             + self.total as usize * size_of::<Timestamp>()
@@ -94,14 +92,14 @@ impl Backfill {
 
     /// The role of its next instant.
     pub(super) fn next_role(&self) -> RunRole {
-        let BackfillExtension { ref dates, kind, is_again, .. } = self.extension;
+        let BackfillValues { ref dates, kind, is_again, .. } = self.values;
         RunRole { kind, dates: dates.get(self.started()).copied(), is_again, ..RunRole::default() }
     }
 
     /// The values of its next instant: those of the request, and then those of the instant's schedule.
     pub(super) fn next_values(&self) -> Option<Sealed> {
-        let BackfillExtension { given, of_schedules, positions, .. } = &self.extension;
-        let position = positions.get(if Defect::MixedUpSchedules.is_planted() { 0 } else { self.started() });
+        let BackfillValues { given, of_schedules, positions, .. } = &self.values;
+        let position = positions.get(if Bug::MixedUpSchedules.is_planted() { 0 } else { self.started() });
         let of_schedule = position.and_then(|position| of_schedules.get(usize::from(*position))?.as_ref());
 
         let mut values = parameters::by_name(of_schedule);
@@ -163,10 +161,10 @@ impl Replica {
         self.backfills.insert(id, backfill);
     }
 
-    pub(super) fn set_backfill_values(&mut self, id: CommandId, values: &BackfillExtension) {
+    pub(super) fn set_backfill_values(&mut self, id: CommandId, values: &BackfillValues) {
         let Some(backfill) = self.backfills.get_mut(&id) else { return };
         let before = backfill.bytes();
-        backfill.extension = values.clone();
+        backfill.values = values.clone();
         self.accounts.backfills.replace(backfill.tenant, before, backfill.bytes());
     }
 
@@ -226,7 +224,7 @@ impl Replica {
                     correlation_id: record.header.correlation_id.clone(),
                     requested_by: (self.supports(Capability::DeferredRequesters))
                         .then(|| record.header.actor.clone()),
-                    extension: BackfillExtension::default(),
+                    values: BackfillValues::default(),
                 };
                 self.insert_backfill(*backfill, started);
                 self.fence_catch_ups(*task, record);
@@ -263,10 +261,10 @@ impl ApplyContext<'_> {
         instants: &[Timestamp],
         concurrency: u32,
         as_of: u64,
-        values: &BackfillExtension,
+        values: &BackfillValues,
     ) -> Result<Accepted, Rejection> {
         let fence = self.replica.catch_ups.fences.get(&(self.tenant, task));
-        if fence.is_some_and(|fence| *fence > as_of) && !Defect::RepeatedCatchUp.is_planted() {
+        if fence.is_some_and(|fence| *fence > as_of) && !Bug::RepeatedCatchUp.is_planted() {
             return Err(Rejection::Overtaken { since: Since });
         }
         self.backfill(Way::CatchUp, task, instants, concurrency, values)
@@ -279,7 +277,7 @@ impl ApplyContext<'_> {
         instants: &[Timestamp],
         concurrency: u32,
         as_of: u64,
-        values: &BackfillExtension,
+        values: &BackfillValues,
     ) -> Result<Accepted, Rejection> {
         check_limit("instants in one backfill", instants.len(), BACKFILL_INSTANTS_MAX)?;
         self.own_task(task)?;
@@ -300,7 +298,7 @@ impl ApplyContext<'_> {
         task: TaskId,
         instants: &[Timestamp],
         concurrency: u32,
-        values: &BackfillExtension,
+        values: &BackfillValues,
     ) -> Result<Accepted, Rejection> {
         check_limit("instants in one backfill", instants.len(), BACKFILL_INSTANTS_MAX)?;
         check_limit(
@@ -331,7 +329,7 @@ impl ApplyContext<'_> {
         if way == Way::CatchUp {
             self.record(self.tenant, StartEvent::CatchUp(task, backfill).into());
         }
-        if *values != BackfillExtension::default() {
+        if *values != BackfillValues::default() {
             self.record(self.tenant, StartEvent::BackfillValues(task, backfill, values.clone()).into());
         }
         self.continue_backfill(backfill);

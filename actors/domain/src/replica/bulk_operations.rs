@@ -10,9 +10,8 @@ use crate::bulk_operation::{
 };
 use crate::codec::Since;
 use crate::event::Event;
-use crate::extension::{AcceptedExtension, EventExtension};
 use crate::identifier::{CommandId, ExecutionId, TenantId};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::record::RecordHeader;
 use crate::response::{Accepted, Rejection};
 use crate::start::Way;
@@ -99,7 +98,7 @@ impl ApplyContext<'_> {
                 check_limit("running bulk operations", running + 1, RUNNING_MAX)?;
 
                 self.record_bulk_event(tenant, BulkEvent::Started(operation.clone()));
-                return Ok(Accepted::Extension(AcceptedExtension::BulkOperation(operation.id, Since)));
+                return Ok(Accepted::BulkOperation(operation.id, Since));
             }
             BulkRequest::Advance { id, cursor, steps, next } => {
                 let position = self.replica.running_position(tenant, *id).ok_or(Rejection::Outdated)?;
@@ -165,7 +164,7 @@ impl ApplyContext<'_> {
         }
 
         self.record_bulk_event(self.tenant, BulkEvent::Advanced(operation.id, outcome, next));
-        if next.is_none() || Defect::TruncatedBulkOperation.is_planted() {
+        if next.is_none() || Bug::TruncatedBulkOperation.is_planted() {
             self.record_bulk_event(self.tenant, BulkEvent::Ended(operation.id, None));
         }
         Ok(())
@@ -181,6 +180,6 @@ impl ApplyContext<'_> {
     }
 
     fn record_bulk_event(&mut self, tenant: TenantId, event: BulkEvent) {
-        self.record(tenant, Event::Extension(EventExtension::Bulk(Box::new(event), Since)));
+        self.record(tenant, Event::Bulk(Box::new(event), Since));
     }
 }

@@ -18,7 +18,7 @@ use crate::execution::state::Occurrence;
 use crate::footprint::{Counted, account};
 use crate::identifier::{TaskId, TenantId};
 use crate::limits::CALL_DEPTH_MAX;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::response::Rejection;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
@@ -68,7 +68,7 @@ impl Replica {
         let Some(task) = self.tasks.get(slot).filter(|_| self.has_start_rules()) else { return };
         let decisive = |sealed: &Sealed| {
             let definition = sealed.open_definition().ok()?;
-            let triggers = definition.extension.triggers.clone();
+            let triggers = definition.trigger_options.clone();
             Some((definition.trigger, triggers, definition.action, definition.parameters))
         };
         if decisive(&task.definition) != decisive(definition) {
@@ -112,7 +112,7 @@ impl Replica {
         caller: &Caller,
         whole: Option<&Execution>,
     ) -> Arc<Rules> {
-        let Some(mut own) = rules.claims.as_deref().filter(|_| !planted::has(Bug::UnsharedPool)).cloned()
+        let Some(mut own) = rules.claims.as_deref().filter(|_| !Bug::UnsharedPool.is_planted()).cloned()
         else {
             return rules;
         };

@@ -44,7 +44,7 @@ impl Replica {
             Subject::Secret(_) => return None,
             Subject::Task(task) => Saved::Task(Box::new(self.saved_task(self.task(tenant, *task)?))),
             Subject::Exemption(task, target, _) => {
-                self.task(tenant, *task)?.activity.extension.exemptions.get(target)?.into()
+                self.task(tenant, *task)?.activity.carryover.exemptions.get(target)?.into()
             }
         })
     }
@@ -58,13 +58,13 @@ impl Replica {
             last_number: task.activity.last_number,
             stream: task.stream,
             tests: task.activity.tests.clone(),
-            exemptions: task.activity.extension.exemptions.clone(),
+            exemptions: task.activity.carryover.exemptions.clone(),
             ping_keys: self.monitors.keys().of_task(task.tenant, task.id).cloned(),
             ..Lineage::default()
         };
         if self.has_start_rules() {
             lineage.pause.clone_from(&task.activity.pause);
-            lineage.watermarks.clone_from(&task.activity.extension.watermarks);
+            lineage.watermarks.clone_from(&task.activity.carryover.watermarks);
             lineage.is_held = self.is_held(task);
             lineage.call_author = self.call_authors.get(&(task.tenant, task.id)).cloned();
             lineage.overrides = Some(BTreeMap::clone(&task.activity.overrides));

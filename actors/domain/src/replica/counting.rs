@@ -10,10 +10,10 @@ use crate::command::Reopening;
 use crate::counting::{Closure, RunDates, RunKind, RunRole};
 use crate::day::Day;
 use crate::event::Event;
+use crate::execution::binding::StartOptions;
 use crate::execution::state::Occurrence;
-use crate::extension::{BindingExtension, EventExtension};
 use crate::identifier::{CommandId, ExecutionId, TaskId};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::record::Record;
 use crate::response::Rejection;
 use crate::task::rules::Timing;
@@ -39,7 +39,7 @@ impl Replica {
             || task.definition.may_use(Capability::Scripts)
             || self.chains.graph().is_awaited(task.tenant, task.id)
             || self.by_date.dependents((task.tenant, task.id)).next().is_some();
-        is_needed && self.supports(Capability::RunRoles) && !Defect::UnrecordedDate.is_planted()
+        is_needed && self.supports(Capability::RunRoles) && !Bug::UnrecordedDate.is_planted()
     }
 
     /// Gives the run that a fire opens the dates that its proposer has found.
@@ -81,11 +81,11 @@ impl Replica {
             role.dates.get_or_insert(Day::in_utc(*scheduled_at).into());
         }
 
-        if role.kind == RunKind::Regular && BindingExtension::of(binding.as_deref()).hosts.is_some() {
+        if role.kind == RunKind::Regular && StartOptions::of(binding.as_deref()).hosts.is_some() {
             role.kind = RunKind::Extra;
         }
         let is_for_date =
-            matches!(occurrence, Occurrence::Backfill { .. }) && !Defect::UnrecordedDate.is_planted();
+            matches!(occurrence, Occurrence::Backfill { .. }) && !Bug::UnrecordedDate.is_planted();
         role.dates.take_if(|dates| !is_for_date && !self.records_dates(task, *dates, *scheduled_at));
         role.store(binding);
     }
@@ -103,7 +103,7 @@ impl Replica {
             | Event::TaskReopened { task, occurrence, scheduled_at, binding, .. } => {
                 (*task, claimed_time(RunRole::of(binding.as_deref()), *occurrence, *scheduled_at))
             }
-            Event::Extension(EventExtension::Resolved(task, at, ..)) => (*task, Some(*at)),
+            Event::Resolved { task, at, .. } => (*task, Some(*at)),
             _ => return,
         };
         let Some(at) = at.filter(|_| self.supports(Capability::RunRoles)) else { return };
@@ -119,13 +119,13 @@ impl Replica {
 
     fn waits_in_backfill(&self, task: TaskId, at: Timestamp) -> bool {
         self.backfills_of(task)
-            .any(|(_, it)| it.extension.kind != RunKind::Extra && it.left.binary_search(&at).is_ok())
+            .any(|(_, it)| it.values.kind != RunKind::Extra && it.left.binary_search(&at).is_ok())
     }
 
     /// The regular work on a task's occurrences that is under way, by the time of the occurrence.
     #[must_use]
     pub fn work_under_way(&self, task: &Task) -> Vec<(Timestamp, Closure)> {
-        let backfills = self.backfills_of(task.id).filter(|(_, it)| it.extension.kind != RunKind::Extra);
+        let backfills = self.backfills_of(task.id).filter(|(_, it)| it.values.kind != RunKind::Extra);
         let waiting = backfills.flat_map(|(_, it)| &it.left).map(|at| (*at, Closure::UnderWay(None)));
         let open = self.open_before_backlog(task).filter_map(|id| self.execution(*id)).filter_map(|open| {
             let at = open.role().occurrence_time(open.occurrence, open.scheduled_at)?;
@@ -144,7 +144,7 @@ impl Replica {
 
     fn is_claimed_since(&self, task: TaskId, at: Timestamp, as_of: u64) -> bool {
         let is_claimed = self.reopened.get(&claim_of(task, at)).is_some_and(|(index, _)| *index > as_of);
-        (is_claimed || self.waits_in_backfill(task, at)) && !Defect::IgnoredClaim.is_planted()
+        (is_claimed || self.waits_in_backfill(task, at)) && !Bug::IgnoredClaim.is_planted()
     }
 }
 

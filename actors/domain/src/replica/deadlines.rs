@@ -20,14 +20,13 @@ use crate::codec::Since;
 use crate::counting::RunRole;
 use crate::deadline::{Deadline, DeadlineCheck, DeadlineEvent, DeadlineRule, Progress, Watch};
 use crate::event::{Event, SkipReason};
-use crate::execution::binding::Binding;
+use crate::execution::binding::{Binding, StartOptions};
 use crate::execution::state::{Occurrence, Status};
-use crate::extension::{BindingExtension, SkipReasonExtension};
 use crate::footprint::{Counted, account, footprint};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{DEADLINES_PER_COMMAND_MAX, WATCHES_PER_TASK_MAX};
 use crate::monitor::MonitorEvent;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::Record;
 use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
@@ -340,7 +339,7 @@ impl Replica {
                 if self.is_unwatched_step(tenant, *occurrence) => {}
             Event::TaskScheduled { binding: Some(binding), .. } if self.is_called_by_backfill(binding) => {}
             Event::TaskScheduled { occurrence, scheduled_at, binding, .. } => {
-                let delay = BindingExtension::of(binding.as_deref()).delay.unwrap_or(Span::ZERO);
+                let delay = StartOptions::of(binding.as_deref()).delay.unwrap_or(Span::ZERO);
                 let start = triggered_at(record, *occurrence, *scheduled_at).plus(delay);
                 self.deadlines.begin_from(start, key, *occurrence, *scheduled_at, Progress::Queued);
             }
@@ -369,7 +368,7 @@ impl Replica {
                 let took = busy_time.unwrap_or(ended.finished_at.since(ended.started_at));
                 self.deadlines.succeed(key, *execution, open.scheduled_at, took);
             }
-            Event::TaskFailed { execution, .. } if planted::has(Bug::ForgottenDeadline) => {
+            Event::TaskFailed { execution, .. } if Bug::ForgottenDeadline.is_planted() => {
                 self.deadlines.put(key, *execution, None);
             }
             event => {
@@ -466,15 +465,14 @@ fn is_intended(occurrence: Occurrence, reason: &SkipReason) -> bool {
     match reason {
         SkipReason::Forbidden { .. }
         | SkipReason::ByHand
-        | SkipReason::Extension(SkipReasonExtension::Closed(_))
+        | SkipReason::Closed(_)
         | SkipReason::Paused
         | SkipReason::Exhausted
         | SkipReason::NoneFailed
         | SkipReason::NeedUnsuccessful { .. }
         | SkipReason::ValuesDiffer { .. }
-        | SkipReason::Extension(
-            SkipReasonExtension::ExpressionFalse(..) | SkipReasonExtension::NoWorkspace(_),
-        )
+        | SkipReason::ExpressionFalse(..)
+        | SkipReason::NoWorkspace(_)
         | SkipReason::NotApproved { .. }
         | SkipReason::RunOutcome { .. }
         | SkipReason::RunStopped { .. } => true,
@@ -487,7 +485,7 @@ fn is_intended(occurrence: Occurrence, reason: &SkipReason) -> bool {
         | SkipReason::OwnerDisabled { .. }
         | SkipReason::HostUnavailable { .. }
         | SkipReason::FailureLimit { .. }
-        | SkipReason::Extension(SkipReasonExtension::MemoryFull(_))
+        | SkipReason::MemoryFull(_)
         | SkipReason::QuotaReached { .. } => matches!(occurrence, Occurrence::Manual(_)),
     }
 }

@@ -12,9 +12,8 @@ use crate::command::Change;
 use crate::event::PlacementEvent;
 use crate::event::{Event, PauseCause};
 use crate::execution::state::{Occurrence, Status};
-use crate::extension::EventExtension;
 use crate::identifier::TenantId;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::{ChainHead, Record};
 use crate::sparse_box::SparseBox;
 use crate::task::rules::Rules;
@@ -44,6 +43,12 @@ impl Replica {
         self.evolve_test_history(record);
         self.evolve_monitors(record);
         self.evolve_workflows(record);
+        self.evolve_event(record);
+        self.update_stream_head(slot, record);
+    }
+
+    fn evolve_event(&mut self, record: &Record) {
+        let header = &record.header;
         match &record.event {
             Event::TaskCreated { .. }
             | Event::TaskUpdated { .. }
@@ -71,15 +76,7 @@ impl Replica {
             }
             Event::Chain(run_event) => self.evolve_chain(record, run_event),
             Event::ZoneDataAdopted(version) => self.zone_data = version.clone(),
-            Event::FormatAdopted(version, _) => {
-                self.adopt_memory_limits(*version, header.at);
-                if crate::planted::Defect::ForgetfulUpgrade.is_planted() {
-                    self.window = Window::default();
-                }
-                self.format = *version;
-                self.queue.adopt_format(*version);
-                self.review_holds_for_retries();
-            }
+            Event::FormatAdopted(version, _) => self.evolve_format(*version, header.at),
             Event::Corrected(what) => self.evolve_correction(record, what),
             Event::Security(event) => self.evolve_security(record, event),
             Event::Notification(event) => self.evolve_notifications(record, event),
@@ -88,7 +85,24 @@ impl Replica {
             Event::Timer(event, _) => self.evolve_timer(record, event),
             Event::Agent(event, _) => self.evolve_agents(record, event),
             Event::Change(event, _) => self.evolve_change(record, event),
-            Event::Extension(event) => self.evolve_extension(record, event),
+            Event::Memory(event, _) => self.memory.evolve(header.tenant, event),
+            Event::Start(event, _) => self.evolve_start(record, event),
+            Event::Lease { event, execution, .. } => self.evolve_lease(*execution, event),
+            Event::Bulk(event, _) => self.evolve_bulk_operation(header, event),
+            Event::Exemption { change, task, .. } => self.evolve_exemption(record, *task, change),
+            Event::OwnerChanged { task, to, .. } => self.set_owner(header.tenant, *task, to),
+            Event::Date(event, _) => self.evolve_dates(record, event),
+            Event::ExecutionRedefined { execution, binding, .. } => {
+                self.evolve_redefined(*execution, binding.as_ref())
+            }
+            Event::StepSkipped { run, skip, .. } => self.workflows.skip_step(*run, skip.step),
+            Event::RunHeld { run, .. } => self.workflows.set_held(*run, true),
+            Event::PoolMembers { pool, members, .. } => self.queue.set_members(header.tenant, pool, members),
+            Event::MembersAssigned { execution, members, .. } => self.evolve_members(*execution, members),
+            Event::Resolved { task, at, .. } => self.acknowledge_failures(header.tenant, *task, *at),
+            Event::DrainTerms { name, terms, .. } => {
+                self.agents.set_drain_terms((header.tenant, name.clone()), terms);
+            }
             Event::Alert(event) => self.evolve_alerts(record, event),
             Event::Tenant(event) => self.evolve_tenant(record, event),
             Event::Shard(event, _) => self.evolve_shard(record, event),
@@ -127,33 +141,16 @@ impl Replica {
             // Informational only; no decision depends on these.
             Event::TaskProgress { .. } | Event::TaskResultRefused { .. } | Event::WaitNoted(..) => {}
         }
-        self.update_stream_head(slot, record);
     }
 
-    fn evolve_extension(&mut self, record: &Record, event: &EventExtension) {
-        let header = &record.header;
-        match event {
-            EventExtension::Memory(event, _) => self.memory.evolve(header.tenant, event),
-            EventExtension::Start(event, _) => self.evolve_start(record, event),
-            EventExtension::Lease(event, _, id, _) => self.evolve_lease(*id, event),
-            EventExtension::Bulk(event, _) => self.evolve_bulk_operation(header, event),
-            EventExtension::Exemption(it, id, _) => self.evolve_exemption(record, *id, it),
-            EventExtension::OwnerChanged(task, _, owner, _) => self.set_owner(header.tenant, *task, owner),
-            EventExtension::Date(event, _) => self.evolve_dates(record, event),
-            EventExtension::ExecutionRedefined(_, id, _, binding, _) => {
-                self.evolve_redefined(*id, binding.as_ref())
-            }
-            EventExtension::StepSkipped(_, run, skip, _) => self.workflows.skip_step(*run, skip.step),
-            EventExtension::RunHeld(_, run, _) => self.workflows.set_held(*run, true),
-            EventExtension::PoolMembers(pool, members, _) => {
-                self.queue.set_members(header.tenant, pool, members)
-            }
-            EventExtension::MembersAssigned(_, id, members, _) => self.evolve_members(*id, members),
-            EventExtension::Resolved(task, at, ..) => self.acknowledge_failures(header.tenant, *task, *at),
-            EventExtension::DrainTerms(name, terms, _) => {
-                self.agents.set_drain_terms((header.tenant, name.clone()), terms);
-            }
+    fn evolve_format(&mut self, version: u8, at: Timestamp) {
+        self.adopt_memory_limits(version, at);
+        if crate::planted::Bug::ForgetfulUpgrade.is_planted() {
+            self.window = Window::default();
         }
+        self.format = version;
+        self.queue.adopt_format(version);
+        self.review_holds_for_retries();
     }
 
     pub(super) fn add_tenant(&mut self, number: TenantId, name: &Arc<str>) {
@@ -175,7 +172,7 @@ impl Replica {
 
     fn evolve_definition(&mut self, record: &Record) {
         if let Event::TaskUpdated { slot, .. } = record.event
-            && crate::planted::Defect::ForgottenQuarantine.is_planted()
+            && crate::planted::Bug::ForgottenQuarantine.is_planted()
         {
             self.set_exemptions(slot, crate::test_exemption::Exemptions::NONE);
         }
@@ -410,7 +407,7 @@ impl Replica {
         let Some(task) = self.tasks.get_mut(slot) else { return };
         debug_assert!(
             instant > task.settled && next.is_none_or(|next| next > instant)
-                || planted::has(Bug::RepeatedOccurrence),
+                || Bug::RepeatedOccurrence.is_planted(),
             "the next instant must be after the settled one"
         );
         task.settled = instant;

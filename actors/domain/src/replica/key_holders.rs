@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::security::{Security, StoredApiKey};
 use crate::identifier::TenantId;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::record::RecordHeader;
 use crate::security::{API_KEY_SUBJECT, ApiKey};
 use crate::timestamp::Timestamp;
@@ -32,7 +32,7 @@ pub(super) enum Leaver {
 impl Leaver {
     /// Whether it has got a secret that `by` has fetched, and that went to `people`.
     pub(super) fn has_got(&self, by: &Arc<str>, people: &BTreeSet<Arc<str>>) -> bool {
-        if Defect::OverlookedKey.is_planted() && by.starts_with(API_KEY_SUBJECT) {
+        if Bug::OverlookedKey.is_planted() && by.starts_with(API_KEY_SUBJECT) {
             return false;
         }
         match self {

@@ -18,7 +18,7 @@ use crate::execution::state::{Execution, Holder, Stage};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::lease::{LeaseEvent, worker_digest};
 use crate::limits::LEASES_PER_COMMAND_MAX;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::task::definition::{Definition, Delivery};
 use crate::task::rules::Requirement;
 use crate::timestamp::{Span, Timestamp};
@@ -123,7 +123,7 @@ impl Replica {
         open.losses >= ISOLATING_LOSSES
             && matches!(open.rules.requirement, Requirement::Queue(_))
             && self.supports(Capability::LeaseRules)
-            && !Defect::SharedSuspect.is_planted()
+            && !Bug::SharedSuspect.is_planted()
     }
 
     /// Whether a task has open jobs that workers kept handing back.
@@ -170,7 +170,7 @@ impl Replica {
         let marked = &self.accounts.marked;
         !marked.0.is_empty()
             && self.supports(Capability::LeaseRules)
-            && !Defect::SharedSuspect.is_planted()
+            && !Bug::SharedSuspect.is_planted()
             && marked.has(tenant, Mark::Alone(queue.clone(), worker_digest(worker)))
     }
 
@@ -227,7 +227,7 @@ impl Replica {
     ) -> Vec<Arc<Execution>> {
         let marked = &self.accounts.marked;
         let mut offers = Vec::new();
-        if marked.0.is_empty() || Defect::WithheldOffer.is_planted() {
+        if marked.0.is_empty() || Bug::WithheldOffer.is_planted() {
             return offers;
         }
 

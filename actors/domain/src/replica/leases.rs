@@ -26,7 +26,7 @@ use crate::limits::{
     ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX, ERROR_BYTES_MAX, GRANTS_PER_COMMAND_MAX,
     LEASE_ENDS_PER_COMMAND_MAX, LEASES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX,
 };
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::response::{Accepted, Rejection};
 use crate::task::rules::Requirement;
 use crate::task::sealed::Sealed;
@@ -50,7 +50,7 @@ impl Replica {
         let is_retried =
             matches!(execution_rules::report(open, &timeout, self.logged), Event::TaskRetry { .. });
         let is_awaited = || self.supports(Capability::AwaitedOverruns) && self.is_awaited(open);
-        open.has_overrun() || (is_retried || is_awaited()) && !Defect::HastyRetry.is_planted()
+        open.has_overrun() || (is_retried || is_awaited()) && !Bug::HastyRetry.is_planted()
     }
 }
 

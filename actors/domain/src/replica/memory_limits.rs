@@ -16,13 +16,11 @@ use crate::capability::Capability;
 use crate::codec::{self, Since};
 use crate::command::{Request, TaskChange};
 use crate::event::Event;
-use crate::extension::RequestExtension;
-use crate::extension::{EventExtension, RejectionExtension};
 use crate::footprint::account;
 use crate::hook::HookRequest;
 use crate::identifier::{NodeId, TaskId, TenantId};
 use crate::memory::{MemoryEvent, MemoryLimits, MemoryPressure, MemoryRequest, MemorySettings};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::response::{Accepted, Rejection};
 use crate::start::StartRequest;
 use crate::task::sealed::Sealed;
@@ -138,7 +136,7 @@ impl Replica {
     }
 
     fn enforced_pressure(&self, tenant: Option<TenantId>, percent: u64) -> Option<MemoryPressure> {
-        let is_enforced = self.memory.settings.is_enforced && !Defect::IgnoredMemoryLimit.is_planted();
+        let is_enforced = self.memory.settings.is_enforced && !Bug::IgnoredMemoryLimit.is_planted();
         if is_enforced { self.pressure(tenant, percent) } else { None }
     }
 
@@ -175,12 +173,10 @@ impl Replica {
     /// Rejects a client's request that would add to a full account.
     ///
     /// # Errors
-    /// [`RejectionExtension::MemoryFull`].
+    /// [`Rejection::MemoryFull`].
     pub fn check_memory(&self, tenant: TenantId, request: &Request) -> Result<(), Rejection> {
         match self.full_account(Some(tenant)) {
-            Some(pressure) if self.adds_work(tenant, request) => {
-                Err(Rejection::Extension(RejectionExtension::MemoryFull(pressure, Since)))
-            }
+            Some(pressure) if self.adds_work(tenant, request) => Err(Rejection::MemoryFull(pressure, Since)),
             _ => Ok(()),
         }
     }
@@ -202,7 +198,7 @@ impl Replica {
             | Request::Backfill { .. }
             | Request::PublishEvent { .. }
             | Request::Hook(HookRequest::Deliver { .. }, _) => true,
-            Request::Extension(RequestExtension::Start(request, _)) => matches!(
+            Request::Start(request, _) => matches!(
                 **request,
                 StartRequest::Run { .. }
                     | StartRequest::Retry(..)
@@ -211,12 +207,10 @@ impl Replica {
                     | StartRequest::MakeUp { .. }
                     | StartRequest::Backfill { .. }
             ),
-            Request::Extension(RequestExtension::Date(request, _)) => {
+            Request::Date(request, _) => {
                 matches!(**request, crate::by_date::DateRequest::Rerun(_))
             }
-            Request::Extension(RequestExtension::Exemption(change, ..)) => {
-                is_overdrawn && change.exemption().is_some()
-            }
+            Request::Exemption { change, .. } => is_overdrawn && change.exemption().is_some(),
             Request::UpdateTask { task, definition, .. } => enlarges(task, definition),
             Request::ChangeTasks(changes) => changes.items.iter().any(|(_, change)| match change {
                 TaskChange::Create(_) | TaskChange::Restore(..) => true,
@@ -273,9 +267,7 @@ impl ApplyContext<'_> {
         }
 
         for (tenant, event) in self.replica.memory_changes() {
-            self.as_scheduler(|step| {
-                step.record(tenant, Event::Extension(EventExtension::Memory(Box::new(event), Since)))
-            });
+            self.as_scheduler(|step| step.record(tenant, Event::Memory(Box::new(event), Since)));
         }
         Accepted::Done
     }
@@ -292,6 +284,6 @@ impl ApplyContext<'_> {
         };
         let event =
             MemoryEvent::LimitsSet { settings, limits: MemoryLimits { cluster_bytes, tenant_bytes }, node };
-        self.record(TenantId::CLUSTER, Event::Extension(EventExtension::Memory(Box::new(event), Since)));
+        self.record(TenantId::CLUSTER, Event::Memory(Box::new(event), Since));
     }
 }

@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Replica;
 use crate::capability::Capability;
 use crate::codec::Since;
-use crate::extension::RejectionExtension;
 use crate::identifier::{TaskId, TenantId};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::response::Rejection;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
@@ -75,7 +74,7 @@ impl<'c> NameCheck<'c> {
     ) -> Result<(), Rejection> {
         if !replica.supports(Capability::UniqueNames)
             || replica.keeps_name(self.tenant, task, definition)
-            || Defect::SharedName.is_planted()
+            || Bug::SharedName.is_planted()
         {
             return Ok(());
         }
@@ -85,9 +84,7 @@ impl<'c> NameCheck<'c> {
         let mut holders =
             present.filter(|other| !self.released.contains(other)).chain(self.promised.get(name).copied());
         match holders.find(|holder| *holder != task) {
-            Some(holder) => {
-                Err(Rejection::Extension(RejectionExtension::NameTaken(name.into(), holder, Since)))
-            }
+            Some(holder) => Err(Rejection::NameTaken { name: name.into(), holder, since: Since }),
             None => Ok(()),
         }
     }

@@ -16,7 +16,7 @@ use crate::identifier::{TaskId, TenantId};
 use crate::incident::{IncidentEvent, IncidentRequest, Log, Selection, Tracker};
 use crate::limits::{NOTIFICATIONS_MAX, PROBLEMS_MAX};
 use crate::notification::{Delivery, FailureStreak, NotificationEvent, NotificationRequest, Settlement};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::{Record, RecordHeader};
 use crate::replica::shards::Transfer;
 use crate::response::{Accepted, Rejection};
@@ -199,8 +199,7 @@ impl Replica {
         let names =
             self.notifications.tracker(tenant, name).into_iter().flat_map(|one| &one.policy().calendars);
         let mut calendars = names.filter_map(|name| self.calendars.get(tenant, name));
-        calendars.any(|stored| !stored.calendar.permits(now, Tz::UTC))
-            && !planted::has(Bug::IgnoredQuietHours)
+        calendars.any(|stored| !stored.calendar.permits(now, Tz::UTC)) && !Bug::IgnoredQuietHours.is_planted()
     }
 
     pub(super) fn evolve_notifications(&mut self, record: &Record, event: &NotificationEvent) {

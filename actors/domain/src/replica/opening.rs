@@ -6,9 +6,8 @@ use super::Replica;
 use super::evolve::not_handled;
 use crate::capability::Capability;
 use crate::event::Event;
-use crate::execution::binding::Binding;
+use crate::execution::binding::{Binding, StartOptions};
 use crate::execution::state::{Execution, Occurrence, Stage};
-use crate::extension::BindingExtension;
 use crate::identifier::{ExecutionId, TaskId};
 use crate::record::Record;
 use crate::task::decide::OpenExecutions;
@@ -50,7 +49,7 @@ impl Replica {
                 || task.definition.may_use(Capability::Scripts);
             if is_read && self.supports(Capability::Scripts) {
                 let binding = Arc::make_mut(binding.get_or_insert_default());
-                binding.extension.change(|extension| extension.number = Some(*number));
+                binding.options.change(|options| options.number = Some(*number));
             }
         }
     }
@@ -83,7 +82,7 @@ impl Replica {
         let actor = record.event.timer().map_or(&header.actor, |timer| &timer.set_by);
         let actor = requester.or_else(|| Some(actor.clone()));
         let actor = actor.filter(|actor| self.supports(Capability::Requesters) && !actor.is_empty());
-        let priority = BindingExtension::of(binding.as_deref()).priority.unwrap_or(rules.priority);
+        let priority = StartOptions::of(binding.as_deref()).priority.unwrap_or(rules.priority);
         let mut execution = Execution {
             id,
             task,
@@ -153,7 +152,7 @@ impl Replica {
             Some(caller) => self.without_shared_claims(rules, caller, whole),
             None => rules,
         };
-        match &BindingExtension::of(binding).hosts {
+        match &StartOptions::of(binding).hosts {
             Some(names) => Arc::new(rules.for_narrowed_start(names)),
             None => rules,
         }

@@ -13,7 +13,6 @@ use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::CancelCause;
-use crate::extension::EventExtension;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::response::{Accepted, Rejection};
 use crate::task::state::Task;
@@ -45,8 +44,9 @@ impl ApplyContext<'_> {
         }
 
         if current.owner != *owner {
-            let changed = EventExtension::OwnerChanged(task, current.owner.clone(), owner.clone(), Since);
-            self.record(self.tenant, Event::Extension(changed));
+            let changed =
+                Event::OwnerChanged { task, from: current.owner.clone(), to: owner.clone(), since: Since };
+            self.record(self.tenant, changed);
         }
         Ok(Accepted::Task { task, version })
     }

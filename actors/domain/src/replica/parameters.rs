@@ -36,7 +36,7 @@ impl Replica {
     pub(super) fn bind_parameters(&self, task: &Task, client: Option<&Client>, event: &mut Event) -> usize {
         let resumed = event.execution().and_then(|id| self.workflow_run(id));
         let occurrence = match &*event {
-            Event::TaskReopened { binding: Some(binding), .. } if binding.extension.is_corrected => None,
+            Event::TaskReopened { binding: Some(binding), .. } if binding.options.is_corrected => None,
             // A step uses the values of its run, and a resumed run keeps its own.
             event if resumed.is_some() || event.execution().is_some_and(|id| id.is_step()) => return 0,
             // It was lent under an earlier definition.
@@ -54,7 +54,7 @@ impl Replica {
                 .then(|| sealed.open_definition());
         let Ok(definition) = definition.transpose() else { return 0 };
         let mut work = definition.as_ref().map_or(0, |_| sealed.size());
-        let reads_previous = definition.as_ref().is_some_and(|it| it.extension.reads_previous);
+        let reads_previous = definition.as_ref().is_some_and(|it| it.reads_previous);
         let is_exclusive = definition.as_ref().is_some_and(|it| it.is_exclusive());
         let moves_watermarks = reads_previous && self.may_move_watermarks(task, event);
         let run = definition.as_ref().and_then(|it| self.values_of_opened(task, it, event, &mut work));
@@ -104,7 +104,7 @@ impl Replica {
         let timer = binding.as_ref().and_then(|binding| binding.timer.clone());
         // Older formats keep only those who have joined a job, and the one who has asked for a rerun.
         let is_kept = |given: &&Binding| {
-            self.supports(Capability::KeptRequesters) || given.extension.key.is_some() || role.is_again
+            self.supports(Capability::KeptRequesters) || given.options.key.is_some() || role.is_again
         };
         let requesters = if task.rules.is_workflow() || resumed.is_some() {
             self.requesters_of_start(task, client, occurrence, binding.as_deref())
@@ -118,9 +118,9 @@ impl Replica {
         });
         let caller = binding.as_ref().and_then(|binding| binding.caller.clone());
         let is_backlog = binding.as_ref().is_some_and(|binding| binding.is_backlog);
-        let mut extension = binding.as_ref().map(|binding| binding.extension.clone()).unwrap_or_default();
+        let mut options = binding.as_ref().map(|binding| binding.options.clone()).unwrap_or_default();
         if is_exclusive {
-            extension.change(|options| {
+            options.change(|options| {
                 options.is_exclusive = true;
                 options.awaits_watermarks |= awaits_watermarks;
                 options.moves_watermarks = moves_watermarks && role.is_regular();
@@ -134,10 +134,10 @@ impl Replica {
             && self.may_lease_values(task)
             && let Some(names) = parameters::given_defaults(&parameters, given.as_ref(), &is_inherited)
         {
-            extension.change(|options| options.given_defaults = Some(names));
+            options.change(|options| options.given_defaults = Some(names));
         }
         *binding = Some(Arc::new(Binding {
-            extension,
+            options,
             parameters: Some(values),
             requesters,
             timer,

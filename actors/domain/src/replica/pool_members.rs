@@ -13,10 +13,9 @@ use super::placement::{ConcurrencyLimit, LimitState};
 use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::Execution;
-use crate::extension::{EventExtension, RejectionExtension};
 use crate::identifier::ExecutionId;
 use crate::limits::POOL_MEMBERS_MAX;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::response::{Accepted, Rejection};
 
 /// The member that an execution has of each pool.
@@ -75,14 +74,14 @@ impl ApplyContext<'_> {
 
         let count = BTreeSet::from_iter(&members).len() as u32;
         if count > 0 && capacity > count {
-            return Err(Rejection::Extension(RejectionExtension::TooFewMembers(name.clone(), count, Since)));
+            return Err(Rejection::TooFewMembers { pool: name.clone(), members: count, since: Since });
         }
 
         let is_changed = members != before;
         let accepted = self.put_limit(&pool, capacity, None, is_changed)?;
         if is_changed {
-            let event = EventExtension::PoolMembers(name.clone(), members, Since);
-            self.record(self.tenant, Event::Extension(event));
+            let event = Event::PoolMembers { pool: name.clone(), members, since: Since };
+            self.record(self.tenant, event);
         }
         Ok(accepted)
     }
@@ -125,13 +124,18 @@ impl ApplyContext<'_> {
             // A retry continues where its earlier steps have worked, if it can.
             let own = earlier.and_then(|it| it.get(name)).filter(|member| pool.members().contains(member));
             let mut candidates = own.into_iter().chain(pool.members());
-            let free = candidates.find(|member| !held.contains(member) || Defect::SharedMember.is_planted());
+            let free = candidates.find(|member| !held.contains(member) || Bug::SharedMember.is_planted());
             members.extend(free.map(|member| (name.clone(), member.clone())));
         }
 
         if !members.is_empty() || earlier.is_some() {
-            let event = EventExtension::MembersAssigned(open.task, id, Arc::new(members), Since);
-            self.record(open.tenant, Event::Extension(event));
+            let event = Event::MembersAssigned {
+                task: open.task,
+                execution: id,
+                members: Arc::new(members),
+                since: Since,
+            };
+            self.record(open.tenant, event);
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::execution::state::Execution;
 use crate::footprint::{Tally, account};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{OPEN_STEPS_BYTES_MAX, OPEN_VALUES_BYTES_MAX, SMALL_VALUE_BYTES_MAX};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::quota::{Quota, QuotaRequest};
 use crate::response::{Accepted, Rejection};
 
@@ -158,7 +158,7 @@ impl Replica {
         }
         let is_full =
             self.is_at_quota(tenant) || self.is_overdrawn(tenant) || bytes >= OPEN_STEPS_BYTES_MAX as u64;
-        !is_full || !self.is_metered() || planted::has(Bug::StepsBeyondQuota)
+        !is_full || !self.is_metered() || Bug::StepsBeyondQuota.is_planted()
     }
 
     pub(super) fn evolve_quota(&mut self, tenant: TenantId, quota: Quota) {

@@ -11,7 +11,6 @@ use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Stage, Status};
-use crate::extension::{EventExtension, RejectionExtension};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::limits::REDEFINED_BYTES_MAX;
 use crate::response::{Accepted, Rejection};
@@ -90,7 +89,7 @@ impl ApplyContext<'_> {
         self.charge(task.definition.size());
         let declared = task.definition.open_definition().map(|it| it.parameters).unwrap_or_default();
         match values.into_keys().find(|name| !declared.contains_key(name)) {
-            Some(name) => Err(Rejection::Extension(RejectionExtension::LostValue(name.into(), Since))),
+            Some(name) => Err(Rejection::LostValue(name.into(), Since)),
             None => Ok(()),
         }
     }
@@ -117,8 +116,9 @@ impl ApplyContext<'_> {
 
         for open in older {
             let binding = self.redefined_binding(&task, &open);
-            let event = EventExtension::ExecutionRedefined(id, open.id, version, binding, Since);
-            self.record(self.tenant, Event::Extension(event));
+            let event =
+                Event::ExecutionRedefined { task: id, execution: open.id, version, binding, since: Since };
+            self.record(self.tenant, event);
         }
         Ok(Accepted::Task { task: id, version })
     }
@@ -148,7 +148,7 @@ impl ApplyContext<'_> {
 
         // Only its start can know these.
         let before = open.options();
-        Arc::make_mut(binding.as_mut()?).extension.change(|options| {
+        Arc::make_mut(binding.as_mut()?).options.change(|options| {
             options.given_defaults.clone_from(&before.given_defaults);
             options.moves_watermarks &= before.moves_watermarks || open.attempts == 0 && !before.is_exclusive;
         });

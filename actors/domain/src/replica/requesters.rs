@@ -15,7 +15,7 @@ use crate::event::Event;
 use crate::execution::binding::Binding;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::task::state::Task;
 use crate::timestamp::Timestamp;
 
@@ -44,8 +44,7 @@ impl Replica {
             return false;
         }
 
-        let since =
-            if Defect::ForgottenHolder.is_planted() { Timestamp::MAX } else { first_request_at(whole) };
+        let since = if Bug::ForgottenHolder.is_planted() { Timestamp::MAX } else { first_request_at(whole) };
         let holders = |subject| self.security.holders_since(whole.tenant, subject, since);
         let people = holders(subject);
         state.requesters().iter().any(|requester| !holders(requester).is_disjoint(&people))
@@ -67,7 +66,7 @@ impl Replica {
         }
         let can_reach_approval =
             task.rules.is_workflow() || self.chains.graph().is_awaited(task.tenant, task.id);
-        if !can_reach_approval || Defect::ForgottenRequesters.is_planted() {
+        if !can_reach_approval || Bug::ForgottenRequesters.is_planted() {
             return;
         }
 
@@ -104,7 +103,7 @@ impl Replica {
         client: Option<&Client>,
         recalled: Option<&RecalledRun>,
     ) -> Vec<Arc<str>> {
-        if !self.supports(Capability::KeptRequesters) || Defect::ForgottenRequesters.is_planted() {
+        if !self.supports(Capability::KeptRequesters) || Bug::ForgottenRequesters.is_planted() {
             return Vec::new();
         }
 

@@ -8,7 +8,6 @@ use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::Occurrence;
-use crate::extension::EventExtension;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::ledger::REASON_BYTES_MAX;
 use crate::response::{Accepted, Rejection};
@@ -22,7 +21,7 @@ impl ApplyContext<'_> {
         reason: &Arc<str>,
     ) -> Result<Accepted, Rejection> {
         check_limit("bytes in a reason", reason.len(), REASON_BYTES_MAX)?;
-        self.record(self.tenant, Event::Extension(EventExtension::Resolved(task, at, reason.clone(), Since)));
+        self.record(self.tenant, Event::Resolved { task, at, reason: reason.clone(), since: Since });
         Ok(Accepted::Done)
     }
 }

@@ -10,9 +10,8 @@ use crate::braces;
 use crate::capability::Capability;
 use crate::counting::RunRole;
 use crate::day::Day;
-use crate::execution::binding::Binding;
+use crate::execution::binding::{Binding, StartOptions};
 use crate::execution::state::{Execution, Occurrence};
-use crate::extension::BindingExtension;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::json::{Json, quoted};
 use crate::limits::PARAMETER_VALUES_BYTES_MAX;
@@ -48,7 +47,7 @@ impl<'a> From<&'a Execution> for RunIdentity<'a> {
 
 /// The zone of a definition, if the state can know it.
 fn offsets_of(definition: &Definition) -> Option<ZoneOffsets> {
-    let offsets = definition.extension.offsets.clone().or(definition.is_in_utc().then(ZoneOffsets::default));
+    let offsets = definition.offsets.clone().or(definition.is_in_utc().then(ZoneOffsets::default));
     offsets.filter(|_| definition.has_zone() || !definition.joins_by_date())
 }
 
@@ -62,7 +61,7 @@ impl Replica {
     ) -> Option<Json> {
         let RunIdentity { id, binding, .. } = run;
         let scheduled_at = RunRole::of(binding).time_of_values(run.scheduled_at);
-        let mut offsets = Some(definition.extension.offsets.clone()?);
+        let mut offsets = Some(definition.offsets.clone()?);
         *work += VALUES_COST;
 
         // A called task without a zone works on the same day as its caller.
@@ -76,7 +75,7 @@ impl Replica {
             }
         }
 
-        let mut values = run_values::identity(id, BindingExtension::of(binding).number, scheduled_at);
+        let mut values = run_values::identity(id, StartOptions::of(binding).number, scheduled_at);
         values.insert(TASK_NAME.into(), Json::Text(definition.name.unscoped().to_owned()));
         values.extend(offsets.iter().flat_map(|it| run_values::dates(it.face(scheduled_at), it.name())));
         let dates = match self.callers_from(caller).last() {

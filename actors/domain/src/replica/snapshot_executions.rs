@@ -21,7 +21,7 @@ use crate::codec::CodecError;
 use crate::execution::binding::Binding;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Stage};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::task::action::{Action, Operation};
 use crate::task::decide::OpenExecutions;
 use crate::task::definition::Definition;
@@ -162,7 +162,7 @@ pub(super) fn read_executions(
         }
 
         share_names(&mut open, &all);
-        if !planted::has(Bug::ForgetfulSnapshot) {
+        if !Bug::ForgetfulSnapshot.is_planted() {
             sources.opened(&mut open, tasks, index);
             all.insert(open.id, Arc::new(open));
         }

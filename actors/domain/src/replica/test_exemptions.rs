@@ -4,7 +4,6 @@ use super::Replica;
 use super::apply::{ApplyContext, check_limit};
 use crate::codec::Since;
 use crate::event::Event;
-use crate::extension::EventExtension;
 use crate::identifier::TaskId;
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
@@ -18,7 +17,7 @@ impl ApplyContext<'_> {
         task: TaskId,
         change: &ExemptionChange,
     ) -> Result<Accepted, Rejection> {
-        let exemptions = &self.own_task(task)?.activity.extension.exemptions;
+        let exemptions = &self.own_task(task)?.activity.carryover.exemptions;
         let current = exemptions.get(change.target());
         let [now, wanted] = [current, change.exemption()].map(|it| it.map(|it| (it.until, &it.reason)));
         if now == wanted {
@@ -38,7 +37,7 @@ impl ApplyContext<'_> {
             EXEMPTIONS_BYTES_MAX,
         )?;
 
-        self.record(self.tenant, Event::Extension(EventExtension::Exemption(Box::new(change), task, Since)));
+        self.record(self.tenant, Event::Exemption { change: Box::new(change), task, since: Since });
         Ok(Accepted::Done)
     }
 }
@@ -46,14 +45,14 @@ impl ApplyContext<'_> {
 impl Replica {
     pub(super) fn evolve_exemption(&mut self, record: &Record, task: TaskId, change: &ExemptionChange) {
         let Some(task) = self.task(record.header.tenant, task) else { return };
-        let exemptions = task.activity.extension.exemptions.after(change, record.header.at);
+        let exemptions = task.activity.carryover.exemptions.after(change, record.header.at);
         self.set_exemptions(task.slot, exemptions);
     }
 
     pub(super) fn set_exemptions(&mut self, slot: u32, exemptions: Exemptions) {
         let Some(task) = self.tasks.get_mut(slot) else { return };
-        let before = task.activity.extension.exemptions.memory_bytes();
+        let before = task.activity.carryover.exemptions.memory_bytes();
         self.accounts.tasks.replace(task.tenant, before, exemptions.memory_bytes());
-        task.activity.change(|activity| activity.extension.change(|it| it.exemptions = exemptions));
+        task.activity.change(|activity| activity.carryover.change(|it| it.exemptions = exemptions));
     }
 }

@@ -7,7 +7,7 @@ use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::Occurrence;
 use crate::identifier::{TaskId, TenantId};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
 use crate::task::sealed::Sealed;
@@ -43,7 +43,7 @@ impl Replica {
             });
         } else if record.event.has_test_results()
             && self.supports(Capability::TestHistory)
-            && (matches!(record.event, Event::TaskRetry { .. }) || !planted::has(Bug::UnrecordedTestResults))
+            && (matches!(record.event, Event::TaskRetry { .. }) || !Bug::UnrecordedTestResults.is_planted())
             && let Some(open) = record.event.execution().and_then(|id| self.executions.get(&id))
         {
             let run = if let Occurrence::Step { run, .. } = open.occurrence { run } else { open.id };

@@ -18,13 +18,12 @@ use crate::braces;
 use crate::capability::Capability;
 use crate::collecting::CollectTree as _;
 use crate::event::Event;
-use crate::execution::binding::Binding;
+use crate::execution::binding::{Binding, StartOptions};
 use crate::execution::state::{Execution, Occurrence};
-use crate::extension::BindingExtension;
 use crate::identifier::ExecutionId;
 use crate::json::{Alteration, Json};
 use crate::limits::PARAMETER_VALUES_BYTES_MAX;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::start::StartEvent;
 use crate::task::parameters::{self, Parameter};
 use crate::task::sealed::Sealed;
@@ -56,7 +55,7 @@ impl ApplyContext<'_> {
         let run = self.replica.values_of_run(&definition, (&**open).into(), &mut work);
         work += run.as_ref().map_or(0, |run| fill_defaults(&mut definition.parameters, run));
 
-        let watermarks = parameters::by_name(task.activity.extension.watermarks.as_ref());
+        let watermarks = parameters::by_name(task.activity.carryover.watermarks.as_ref());
         let mut given = parameters::by_name(binding.parameters.as_ref());
         for (name, parameter) in &mut definition.parameters {
             match parameter.previous_pointer().map(|pointer| watermarks.get(pointer)) {
@@ -77,7 +76,7 @@ impl ApplyContext<'_> {
             title_of(&title, &values, run)
         });
         binding.parameters = Some(values);
-        binding.extension.change(|options| options.awaits_watermarks = false);
+        binding.options.change(|options| options.awaits_watermarks = false);
         self.record(open.tenant, StartEvent::PreviousRead(open.task, id, Arc::new(binding)).into());
     }
 }
@@ -86,20 +85,20 @@ impl Replica {
     /// Whether the run that an event opens may move its task's watermarks.
     pub(super) fn may_move_watermarks(&self, task: &Task, event: &Event) -> bool {
         match event {
-            _ if Defect::BackfilledWatermark.is_planted() => true,
+            _ if Bug::BackfilledWatermark.is_planted() => true,
             Event::TaskScheduled { occurrence, binding, .. }
             | Event::TaskSkipped { occurrence, binding, .. } => {
                 !matches!(occurrence, Occurrence::Backfill { .. })
                     && !self.chains.is_backfill_step(*occurrence)
-                    && BindingExtension::of(binding.as_deref()).predecessor.is_none_or(|it| !it.is_backfill)
+                    && StartOptions::of(binding.as_deref()).predecessor.is_none_or(|it| !it.is_backfill)
                     && !binding.as_ref().is_some_and(|binding| self.is_called_by_backfill(binding))
             }
             Event::TaskReopened { execution, binding, .. } => {
-                let options = BindingExtension::of(binding.as_deref());
+                let options = StartOptions::of(binding.as_deref());
                 let is_newest = match options.number {
                     Some(number) => number == task.activity.last_number,
                     // A skipped run has no number. Identifiers begin with the scheduled time.
-                    None => task.activity.extension.latest_run <= Some(*execution),
+                    None => task.activity.carryover.latest_run <= Some(*execution),
                 };
                 options.moves_watermarks && is_newest
             }
@@ -115,16 +114,16 @@ impl Replica {
         self.quotas.opened(open);
         self.accounts.opened(open);
 
-        if binding.extension.moves_watermarks
+        if binding.options.moves_watermarks
             && let Some(task) = self.tasks.get_mut(open.slot)
         {
-            task.activity.change(|activity| activity.extension.change(|it| it.latest_run = Some(id)));
+            task.activity.change(|activity| activity.carryover.change(|it| it.latest_run = Some(id)));
         }
     }
 
     /// Takes the watermarks from a run that has succeeded. A workflow must still have its steps.
     pub(super) fn move_watermarks(&mut self, ended: &Execution, result: Option<&Sealed>) {
-        let is_latest = |task: &&Task| task.activity.extension.latest_run == Some(ended.id);
+        let is_latest = |task: &&Task| task.activity.carryover.latest_run == Some(ended.id);
         let Some(task) = self.tasks.get(ended.slot).filter(is_latest) else { return };
         let Ok(definition) = ended.definition.open_definition() else { return };
         let run = self.workflow_run(ended.id).filter(|_| !definition.action.steps().is_empty());
@@ -140,7 +139,7 @@ impl Replica {
             None => result.and_then(Sealed::text).and_then(Json::parse).unwrap_or_else(Json::null),
         };
 
-        let before = parameters::by_name(task.activity.extension.watermarks.as_ref());
+        let before = parameters::by_name(task.activity.carryover.watermarks.as_ref());
         let mut after = BTreeMap::new();
         let mut bytes = 0;
         for pointer in definition.parameters.values().filter_map(Parameter::previous_pointer) {
@@ -148,7 +147,7 @@ impl Replica {
             let found =
                 result.at(pointer).filter(|it| **it != Json::null() && **it != Json::Text(String::new()));
             // The next run fails, instead of repeating the work of this one.
-            let passes_cut = self.supports(Capability::AlteredValues) && !Defect::IgnoredCut.is_planted();
+            let passes_cut = self.supports(Capability::AlteredValues) && !Bug::IgnoredCut.is_planted();
             let stand_in = if passes_cut { Alteration::stand_in(&result, pointer) } else { None };
             let Some(value) = found.or(stand_in.as_ref()).or(before.get(pointer)) else { continue };
             if bytes <= PARAMETER_VALUES_BYTES_MAX {
@@ -162,8 +161,8 @@ impl Replica {
 
     pub(super) fn set_watermarks(&mut self, slot: u32, watermarks: Option<Sealed>) {
         let Some(task) = self.tasks.get_mut(slot) else { return };
-        let before = size_of_value(task.activity.extension.watermarks.as_ref());
+        let before = size_of_value(task.activity.carryover.watermarks.as_ref());
         self.accounts.tasks.replace(task.tenant, before, size_of_value(watermarks.as_ref()));
-        task.activity.change(|activity| activity.extension.change(|it| it.watermarks = watermarks));
+        task.activity.change(|activity| activity.carryover.change(|it| it.watermarks = watermarks));
     }
 }

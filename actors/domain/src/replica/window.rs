@@ -22,11 +22,10 @@ use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{Client, Idempotency};
 use crate::event::Event;
-use crate::extension::RejectionExtension;
 use crate::footprint::{Account, account};
 use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WINDOW_TICK};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::Hash;
 use crate::replica::shards::Transfer;
 use crate::response::{Accepted, CommandResponse, Rejection};
@@ -88,10 +87,7 @@ fn start_of(digest: &[u8]) -> u64 {
 fn binds_key(response: &CommandResponse) -> bool {
     match &response.outcome {
         Ok(accepted) => *accepted != Accepted::Leased(Vec::new()),
-        Err(rejection) => !matches!(
-            rejection,
-            Rejection::TooMany { .. } | Rejection::Extension(RejectionExtension::MemoryFull(..))
-        ),
+        Err(rejection) => !matches!(rejection, Rejection::TooMany { .. } | Rejection::MemoryFull(..)),
     }
 }
 
@@ -168,7 +164,7 @@ impl Window {
     /// applied.
     #[must_use]
     pub fn recall(&self, client: &Client, tenant: Option<TenantId>) -> Option<Recalled> {
-        let forgotten = planted::has(Bug::ForgottenCommand);
+        let forgotten = Bug::ForgottenCommand.is_planted();
         if let Some(response) = self.responses.get(&client.command).filter(|_| !forgotten) {
             return Some(Recalled::First(response.clone().into()));
         }

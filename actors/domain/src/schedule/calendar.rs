@@ -8,6 +8,7 @@
 
 mod text;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use chrono_tz::Tz;
@@ -18,16 +19,16 @@ use super::error::{ScheduleError, ScheduleFieldError};
 use super::timezone;
 use super::zone::Zone;
 use crate::codec::Since;
-use crate::extension::CalendarExtension;
 use crate::footprint::footprint;
 use crate::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX, DAY_NAMES_BYTES_MAX};
+use crate::sparse_box::SparseBox;
 use crate::timestamp::Timestamp;
 
 const DAY_SECONDS: i64 = 86_400;
 const DAY_MINUTES: u16 = 24 * 60;
 
 /// A set of days and windows, as a client wrote it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Calendar {
     /// A human-readable description.
     pub description: String,
@@ -39,9 +40,21 @@ pub struct Calendar {
     pub days: Vec<Days>,
     /// Its weekly and daily windows.
     pub windows: Vec<Window>,
-    /// Later fields.
+    /// Whether it applies to every way of starting a task, and not only to schedules.
     #[serde(with = "Since::<24>")]
-    pub extension: CalendarExtension,
+    pub is_enforced: bool,
+    /// Its windows that do not recur.
+    #[serde(with = "Since::<24>")]
+    pub dated_windows: Vec<DatedWindow>,
+    /// Whether its days include weekdays, which an older release would ignore.
+    #[serde(with = "Since::<25>")]
+    pub has_weekdays: bool,
+    /// The recent changes of its days while tasks have used it, oldest first. The state records them.
+    #[serde(with = "Since::<25>")]
+    pub edits: Vec<super::CalendarEdit>,
+    /// The names of its days and ranges, by their position in `days`.
+    #[serde(with = "Since::<26>")]
+    pub day_names: SparseBox<BTreeMap<u32, String>>,
 }
 
 /// The effect of a calendar on the times that it covers.
@@ -115,25 +128,25 @@ impl Calendar {
     /// Whether it applies to every way of starting a task, and not only to schedules.
     #[must_use]
     pub fn is_enforced(&self) -> bool {
-        self.extension.is_enforced
+        self.is_enforced
     }
 
     /// Its days with their names.
     #[must_use]
     pub fn named_days(&self) -> Vec<NamedDays> {
-        let name = |position: u32| self.extension.day_names.get(&position).cloned();
+        let name = |position: u32| self.day_names.get(&position).cloned();
         (0..).zip(&self.days).map(|(position, &days)| NamedDays { days, name: name(position) }).collect()
     }
 
     /// Its recurring and then its dated windows, as text.
     pub fn window_texts(&self) -> impl Iterator<Item = String> {
-        let dated = self.extension.dated_windows.iter().map(ToString::to_string);
+        let dated = self.dated_windows.iter().map(ToString::to_string);
         self.windows.iter().map(ToString::to_string).chain(dated)
     }
 
     /// The zone that each of its windows names.
     pub fn window_zones(&self) -> impl Iterator<Item = Option<&str>> {
-        let dated = self.extension.dated_windows.iter().map(|window| window.timezone.as_deref());
+        let dated = self.dated_windows.iter().map(|window| window.timezone.as_deref());
         self.windows.iter().map(|window| window.timezone.as_deref()).chain(dated)
     }
 
@@ -155,7 +168,7 @@ impl Calendar {
         };
         zone("/timezone", self.timezone.as_deref());
         self.window_zones().for_each(|name| zone("/windows", name));
-        let windows = self.windows.len() + self.extension.dated_windows.len();
+        let windows = self.windows.len() + self.dated_windows.len();
         if self.days.is_empty() && windows == 0 {
             errors.push(ScheduleFieldError::new("/days", "a calendar must cover at least one day or window"));
         }
@@ -166,7 +179,7 @@ impl Calendar {
             }
         };
         bounded("/days", "days and ranges", self.days.len(), CALENDAR_DAYS_MAX);
-        let name_bytes = self.extension.day_names.values().map(String::len).sum();
+        let name_bytes = self.day_names.values().map(String::len).sum();
         bounded("/days", "bytes in the names of days", name_bytes, DAY_NAMES_BYTES_MAX);
         bounded("/windows", "windows", windows, CALENDAR_WINDOWS_MAX);
         if errors.is_empty() { Ok(()) } else { Err(ScheduleError { faults: errors }) }
@@ -180,7 +193,7 @@ impl Calendar {
         let own = self.zone(zone);
         let second = instant.0.div_euclid(1_000);
         let covered = self.covers_day(local(second, own).div_euclid(DAY_SECONDS))
-            || self.extension.dated_windows.iter().any(|window| window.seconds(own).contains(&second))
+            || self.dated_windows.iter().any(|window| window.seconds(own).contains(&second))
             || self.windows.iter().any(|window| {
                 let zone = zone_or(window.timezone.as_deref(), own);
                 window.covers(local(second, zone))
@@ -270,12 +283,10 @@ mod tests {
 
     fn calendar(mode: CalendarMode, days: &[&str], windows: &[&str]) -> Calendar {
         Calendar {
-            description: String::new(),
             mode,
-            timezone: None,
             days: days.iter().map(|days| days.parse().expect("days")).collect(),
             windows: windows.iter().map(|window| window.parse().expect("a window")).collect(),
-            extension: CalendarExtension::default(),
+            ..Calendar::default()
         }
     }
 
@@ -344,8 +355,8 @@ mod tests {
             ),
         ] {
             let mut freeze = calendar(CalendarMode::Exclude, &[], &[]);
-            freeze.extension.is_enforced = true;
-            freeze.extension.dated_windows.push(text.parse().expect(text));
+            freeze.is_enforced = true;
+            freeze.dated_windows.push(text.parse().expect(text));
             assert_eq!(Vec::from_iter(freeze.window_texts()), [text]);
 
             assert_eq!(freeze.state_at(at("2027-01-01T00:00:00Z")), CalendarState::new(true, at(from)));

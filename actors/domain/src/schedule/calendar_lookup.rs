@@ -175,9 +175,7 @@ impl Index {
         Self {
             clock: Clock::of(own_zone),
             days: DaySet::of(&calendar.days),
-            dated: Ranges::of(
-                calendar.extension.dated_windows.iter().map(|it| it.seconds(own_zone)).collect(),
-            ),
+            dated: Ranges::of(calendar.dated_windows.iter().map(|it| it.seconds(own_zone)).collect()),
             windows: windows.collect(),
         }
     }
@@ -286,7 +284,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::extension::CalendarExtension;
     use crate::schedule::calendar::Window;
 
     fn zone() -> impl Strategy<Value = Option<String>> {
@@ -316,10 +313,16 @@ mod tests {
         });
         (any::<[bool; 2]>(), zone(), vec(days, 0..4), vec(window, 0..4), vec(dated, 0..3)).prop_map(
             |([only, is_enforced], timezone, days, windows, dated_windows)| {
-                let extension =
-                    CalendarExtension { is_enforced, dated_windows, ..CalendarExtension::default() };
                 let mode = if only { CalendarMode::Only } else { CalendarMode::Exclude };
-                Arc::new(Calendar { description: String::new(), mode, timezone, days, windows, extension })
+                Arc::new(Calendar {
+                    mode,
+                    timezone,
+                    days,
+                    windows,
+                    is_enforced,
+                    dated_windows,
+                    ..Calendar::default()
+                })
             },
         )
     }

@@ -127,12 +127,9 @@ mod tests {
 
     fn on_business_days(trigger: &Trigger, day_starts_at: u32, closed: &str) -> Schedule {
         let calendar = Arc::new(Calendar {
-            description: String::new(),
             mode: CalendarMode::Exclude,
-            timezone: None,
             days: vec![closed.parse().expect("days")],
-            windows: Vec::new(),
-            extension: Default::default(),
+            ..Calendar::default()
         });
         let business_days = Some(BusinessDays { calendar: "bank".into(), roll: Roll::Next, offset: 0 });
         let rules = [DateRules { day_starts_at, business_days, ..DateRules::NONE }];

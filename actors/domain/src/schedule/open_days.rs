@@ -69,7 +69,7 @@ impl OpenDays {
 
     /// A task has nothing to keep from the edits before its creation.
     pub(super) fn with_edits(calendar: &Calendar, created_at: Timestamp) -> Self {
-        let edits = calendar.extension.edits.iter().filter(|edit| edit.at > created_at).copied().collect();
+        let edits = calendar.edits.iter().filter(|edit| edit.at > created_at).copied().collect();
         Self { edits, ..Self::of(calendar) }
     }
 
@@ -165,7 +165,7 @@ impl Calendar {
     #[must_use]
     pub fn without_edits(&self) -> Self {
         let mut written = self.clone();
-        written.extension.edits.clear();
+        written.edits.clear();
         written
     }
 
@@ -179,11 +179,11 @@ impl Calendar {
                 u64::from(before.is_open_now(day) != after.is_open_now(day)) << (bit % 64);
         }
 
-        let mut edits = earlier.extension.edits.clone();
+        let mut edits = earlier.edits.clone();
         edits.retain(|old| old.first_day() + EDIT_REACH_DAYS >= edit.first_day());
         edits.extend((edit.flipped != [0; EDIT_WORDS]).then_some(edit));
         edits.drain(..edits.len().saturating_sub(EDITS_MAX));
-        self.extension.edits = edits;
+        self.edits = edits;
         self
     }
 }

@@ -56,10 +56,8 @@ impl ZoneFile {
             let bytes = kinds.get(kind * 6..kind * 6 + 4).and_then(|bytes| bytes.try_into().ok());
             bytes.map(i32::from_be_bytes).ok_or("it refers to an undefined offset")
         };
-        let changes = times.chunks_exact(8).zip(kinds_of_times).map(|(at, kind)| {
-            let at = at.try_into().map(i64::from_be_bytes).map_err(|_| "it is truncated")?;
-            Ok((at, offset(usize::from(*kind))?))
-        });
+        let changes = times.as_chunks().0.iter().zip(kinds_of_times);
+        let changes = changes.map(|(at, kind)| Ok((i64::from_be_bytes(*at), offset(usize::from(*kind))?)));
         let changes: Vec<(i64, i32)> = changes.collect::<Result<_, &'static str>>()?;
         if !changes.is_sorted_by(|(earlier, _), (later, _)| earlier < later) {
             return Err("its changes are out of order");

@@ -7,10 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::command::{Due, RecalledRun, Reopening, Request};
-use crate::counting::RunRole;
+use crate::counting::{RunDates, RunKind, RunRole};
 use crate::event::{Event, SkipReason};
 use crate::execution::binding::Binding;
-use crate::extension::{BackfillExtension, EventExtension, RejectionExtension, RequestExtension};
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::response::Rejection;
 use crate::task::sealed::Sealed;
@@ -143,7 +142,7 @@ pub enum StartRequest {
         /// [`Rejection::Overtaken`] if the task was restored, or a backfill of it started, after that.
         as_of: u64,
         /// The values of its runs.
-        values: BackfillExtension,
+        values: BackfillValues,
     },
     /// As [`Request::Backfill`], with values.
     Backfill {
@@ -154,7 +153,7 @@ pub enum StartRequest {
         /// The maximum number of its open executions.
         concurrency: u32,
         /// The values of its runs.
-        values: BackfillExtension,
+        values: BackfillValues,
     },
     /// As [`Request::Fire`], with tasks whose [schedules give values](crate::task::trigger_values).
     Fire {
@@ -176,15 +175,35 @@ pub enum StartRequest {
         /// The log index at which none of them had a closure. It is ignored for extra runs, and with `again`.
         as_of: u64,
         /// The values and the role of its runs.
-        values: BackfillExtension,
+        values: BackfillValues,
         /// The format version that added this variant.
         since: Since<26>,
     },
 }
 
+/// The values of a backfill's runs. Parameters are JSON objects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackfillValues {
+    /// The parameters of its request, which take precedence.
+    pub given: Option<Sealed>,
+    /// The parameters of each part of the trigger when it was requested.
+    pub of_schedules: Vec<Option<Sealed>>,
+    /// For each instant, the position of its schedule. Empty if no schedule has values.
+    pub positions: Vec<u8>,
+    /// The dates of each instant.
+    #[serde(with = "Since::<26>")]
+    pub dates: Vec<RunDates>,
+    /// Whether its runs are regular.
+    #[serde(with = "Since::<26>")]
+    pub kind: RunKind,
+    /// Whether its requester has asked to repeat work.
+    #[serde(with = "Since::<26>")]
+    pub is_again: bool,
+}
+
 impl From<StartRequest> for Request {
     fn from(request: StartRequest) -> Self {
-        Self::Extension(RequestExtension::Start(Box::new(request), Since))
+        Self::Start(Box::new(request), Since)
     }
 }
 
@@ -193,7 +212,7 @@ impl Request {
     #[must_use]
     pub fn start_request(&self) -> Option<&StartRequest> {
         match self {
-            Self::Extension(RequestExtension::Start(request, _)) => Some(request),
+            Self::Start(request, _) => Some(request),
             _ => None,
         }
     }
@@ -219,7 +238,7 @@ pub enum StartEvent {
     /// A change of holds was applied to this execution, or else to the next part of a large backlog.
     HoldsApplied(Option<ExecutionId>),
     /// The backfill that has just started gives its runs their dates, and any values.
-    BackfillValues(TaskId, CommandId, BackfillExtension),
+    BackfillValues(TaskId, CommandId, BackfillValues),
     /// A run that is about to start got its parameters from the previous result.
     PreviousRead(TaskId, ExecutionId, Arc<Binding>),
 }
@@ -257,7 +276,7 @@ impl StartEvent {
 
 impl From<StartEvent> for Event {
     fn from(event: StartEvent) -> Self {
-        Self::Extension(EventExtension::Start(Box::new(event), Since))
+        Self::Start(Box::new(event), Since)
     }
 }
 
@@ -266,7 +285,7 @@ impl Event {
     #[must_use]
     pub fn start_event(&self) -> Option<&StartEvent> {
         match self {
-            Self::Extension(EventExtension::Start(event, _)) => Some(event),
+            Self::Start(event, _) => Some(event),
             _ => None,
         }
     }
@@ -290,7 +309,7 @@ pub enum StartRejection {
 
 impl From<StartRejection> for Rejection {
     fn from(rejection: StartRejection) -> Self {
-        Self::Extension(RejectionExtension::Start(Box::new(rejection), Since))
+        Self::Start(Box::new(rejection), Since)
     }
 }
 

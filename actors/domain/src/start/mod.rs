@@ -6,8 +6,8 @@ mod messages;
 mod table;
 
 pub use self::messages::{
-    CalendarState, FireKind, Hold, NewJob, StartEvent, StartRejection, StartRequest, StartedJob, Unstarted,
-    UnstartedCause,
+    BackfillValues, CalendarState, FireKind, Hold, NewJob, StartEvent, StartRejection, StartRequest,
+    StartedJob, Unstarted, UnstartedCause,
 };
 pub use self::table::{Effect, Rule, Way};
 use crate::timestamp::Span;

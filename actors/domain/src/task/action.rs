@@ -2,14 +2,13 @@
 //!
 //! JSON values are stored as text, so the log's codec needs no self-describing format.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::script::Script;
 use crate::codec::Since;
-use crate::extension::ActionExtension;
-use crate::sparse_box::{Sparse as _, SparseBox};
+use crate::sparse_box::{Sparse as _, SparseBox, sparse};
 use crate::timestamp::Span;
 use crate::words::words;
 use crate::workflow::{Step, Workspace};
@@ -133,41 +132,92 @@ pub struct ProcessAction {
     /// The time between SIGTERM and SIGKILL, if not the default.
     #[serde(with = "Since::<23>")]
     pub kill_grace: Option<Span>,
-    /// The fields that were added after release 0.3.0.
+    /// Its script, its workspace and the rest of its setup.
     #[serde(with = "Since::<24>")]
-    pub extension: SparseBox<ActionExtension>,
+    pub setup: SparseBox<ProgramSetup>,
+}
+
+/// The setup that a [`ProcessAction`] and a [`ContainerAction`] have in common.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProgramSetup {
+    /// The script that the program or the entry point runs.
+    pub script: Option<Script>,
+    /// The names of the variables that come from its task's `env`.
+    pub inherited: BTreeSet<String>,
+    /// The directory in which it runs.
+    pub workspace: Option<Workspace>,
+    /// Whether it is the program of a step that [reboots](crate::agent::reboot) its host.
+    pub reboots: bool,
+    /// The name or the file of the reusable step that its script came from.
+    #[serde(with = "Since::<25>")]
+    pub uses: Option<String>,
+    /// The directories before its `PATH`. A relative one is in its workspace.
+    #[serde(with = "Since::<25>")]
+    pub path: Vec<String>,
+    /// How its workspace is checked out.
+    #[serde(with = "Since::<25>")]
+    pub checkout: Option<Box<crate::workflow::CheckoutOptions>>,
+    /// The processors that a container may use, in thousandths.
+    #[serde(with = "Since::<25>")]
+    pub millicpus: Option<u32>,
+    /// See [`Action::secrets_in_artifacts`].
+    #[serde(with = "Since::<26>")]
+    pub secrets_in_artifacts: Vec<String>,
+    /// The inputs that its reusable step declares credentials, besides [those of a standard
+    /// step](crate::task::texts::standard_credentials).
+    #[serde(with = "Since::<26>")]
+    pub credentials: BTreeSet<String>,
+    /// Whether its standard output is its result, in place of its result file.
+    #[serde(with = "Since::<26>")]
+    pub has_stdout_result: bool,
+}
+
+sparse! {
+    ProgramSetup {
+        script: None,
+        inherited: BTreeSet::new(),
+        workspace: None,
+        reboots: false,
+        uses: None,
+        path: Vec::new(),
+        checkout: None,
+        millicpus: None,
+        secrets_in_artifacts: Vec::new(),
+        credentials: BTreeSet::new(),
+        has_stdout_result: false,
+    }
 }
 
 impl Action {
-    /// The later fields of a program or container.
+    /// The setup of a program or container.
     #[must_use]
-    pub fn extension(&self) -> &ActionExtension {
+    pub fn setup(&self) -> &ProgramSetup {
         match self {
-            Self::Process(ProcessAction { extension, .. })
-            | Self::Container(ContainerAction { extension, .. }, _) => extension,
-            _ => ActionExtension::NONE,
+            Self::Process(ProcessAction { setup, .. })
+            | Self::Container(ContainerAction { setup, .. }, _) => setup,
+            _ => ProgramSetup::NONE,
         }
     }
 
-    /// Changes the later fields of a program or container.
-    pub fn change_extension(&mut self, change: impl FnOnce(&mut ActionExtension)) {
-        if let Self::Process(ProcessAction { extension, .. })
-        | Self::Container(ContainerAction { extension, .. }, _) = self
+    /// Changes the setup of a program or container.
+    pub fn change_setup(&mut self, change: impl FnOnce(&mut ProgramSetup)) {
+        if let Self::Process(ProcessAction { setup, .. })
+        | Self::Container(ContainerAction { setup, .. }, _) = self
         {
-            extension.change(change);
+            setup.change(change);
         }
     }
 
     /// The script of a program or container.
     #[must_use]
     pub fn script(&self) -> Option<&Script> {
-        self.extension().script.as_ref()
+        self.setup().script.as_ref()
     }
 
     /// The workspace of a program or container.
     #[must_use]
     pub fn workspace(&self) -> Option<&Workspace> {
-        self.extension().workspace.as_ref()
+        self.setup().workspace.as_ref()
     }
 
     /// The variables of a program or container.
@@ -206,7 +256,7 @@ impl Action {
     pub fn secrets_in_artifacts(&self) -> &[String] {
         match self {
             Self::Http(call) => &call.secrets_in_artifacts,
-            _ => &self.extension().secrets_in_artifacts,
+            _ => &self.setup().secrets_in_artifacts,
         }
     }
 
@@ -249,14 +299,14 @@ impl ProcessAction {
     /// the task has put there, so a shell looks it up.
     #[must_use]
     pub fn started_program(&self) -> &str {
-        let is_looked_up = !self.extension.path.is_empty() && !self.program.starts_with('/');
+        let is_looked_up = !self.setup.path.is_empty() && !self.program.starts_with('/');
         if is_looked_up && !self.is_built_in_step() { "bash" } else { &self.program }
     }
 
     /// Whether it is a built-in step.
     #[must_use]
     pub fn is_built_in_step(&self) -> bool {
-        self.extension.script.as_ref().is_some_and(super::script::Script::is_built_in)
+        self.setup.script.as_ref().is_some_and(super::script::Script::is_built_in)
     }
 
     /// A program without arguments, variables or input.
@@ -273,7 +323,7 @@ impl ProcessAction {
             artifacts: Vec::new(),
             junit: None,
             kill_grace: None,
-            extension: SparseBox::NONE,
+            setup: SparseBox::NONE,
         }
     }
 }
@@ -307,9 +357,9 @@ pub struct ContainerAction {
     /// How it runs as a Kubernetes Job. With this, no other host runs it.
     #[serde(with = "Since::<23>")]
     pub kubernetes: Option<Box<KubernetesJob>>,
-    /// The fields that were added after release 0.3.0.
+    /// Its script, its workspace and the rest of its setup.
     #[serde(with = "Since::<24>")]
-    pub extension: SparseBox<ActionExtension>,
+    pub setup: SparseBox<ProgramSetup>,
 }
 
 impl ContainerAction {
@@ -320,10 +370,10 @@ impl ContainerAction {
             ("artifacts", !self.artifacts.is_empty()),
             ("junit", self.junit.is_some()),
             ("limits.cpu_time", self.limits.cpu_time.is_some()),
-            ("limits.cpus", self.extension.millicpus.is_some()),
-            ("path", !self.extension.path.is_empty()),
+            ("limits.cpus", self.setup.millicpus.is_some()),
+            ("path", !self.setup.path.is_empty()),
             // The log of a Pod mixes both streams.
-            ("result", self.extension.has_stdout_result),
+            ("result", self.setup.has_stdout_result),
             ("limits.open_files", self.limits.open_files.is_some()),
             ("limits.processes", self.limits.processes.is_some()),
         ];

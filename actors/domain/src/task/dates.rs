@@ -11,10 +11,10 @@ use crate::schedule::{BusinessClock, DateRules, LocalClock};
 
 impl Definition {
     fn each_date_rules(&self) -> impl Iterator<Item = &DateRules> {
-        self.extension.triggers.iter().map(|trigger| &trigger.dates)
+        self.trigger_options.iter().map(|trigger| &trigger.dates)
     }
 
-    /// The rules of each part of its trigger. Empty if no part has later fields.
+    /// The rules of each part of its trigger. Empty if no part has options.
     #[must_use]
     pub fn date_rules(&self) -> Vec<DateRules> {
         self.each_date_rules().cloned().collect()

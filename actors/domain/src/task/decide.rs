@@ -19,7 +19,7 @@ use crate::execution::state::{CancelCause, Execution, Occurrence, Stage, Status}
 use crate::identifier::{CommandId, ExecutionId};
 use crate::json::Json;
 use crate::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, OVERRIDES_PER_TASK_MAX};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::response::Rejection;
 use crate::timestamp::Timestamp;
 
@@ -53,7 +53,7 @@ pub fn is_ever_due(new: &NewTask, now: Timestamp) -> Result<(), Rejection> {
 #[must_use]
 pub fn fire(task: &Task, revision: u64, open: &OpenExecutions, item: &Due, now: Timestamp) -> Vec<Event> {
     let last = item.passed.map_or(item.due, |passed| passed.last);
-    let repeats = planted::has(Bug::RepeatedOccurrence) && task.next.is_some_and(|next| next > item.due);
+    let repeats = Bug::RepeatedOccurrence.is_planted() && task.next.is_some_and(|next| next > item.due);
     let plausible = revision == item.revision
         && (task.next == Some(item.due) || repeats)
         && item.due <= last
@@ -449,17 +449,6 @@ pub fn release(task: &Task, open: &OpenExecutions, earlier: ExecutionId) -> Opti
         waiting = waiting.or(Some(other));
     }
     waiting.map(|other| released(other, ReleaseCause::Ended { earlier }))
-}
-
-/// Decides which executions of the task may stop waiting, now that it was changed: all of them if they may
-/// overlap from now on, since those that follow would keep the task busy for ever.
-#[must_use]
-pub fn release_by_change(task: &Task, open: &OpenExecutions) -> Vec<Event> {
-    if task.rules.overlap != Overlap::Allow {
-        return Vec::new();
-    }
-    let waiting = overlapping(task, open).filter(|other| other.stage == Stage::Held);
-    waiting.map(|other| released(other, ReleaseCause::OverlapAllowed)).collect()
 }
 
 fn released(waiting: &Execution, cause: ReleaseCause) -> Event {

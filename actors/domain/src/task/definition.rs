@@ -14,12 +14,11 @@ use super::claims::PerKey;
 use super::name::TaskName;
 use super::parameters::Parameter;
 use super::retry_on::RetryOn;
-use super::trigger::Trigger;
+use super::trigger::{Trigger, TriggerOptions};
 use crate::agent::Hosts;
 use crate::codec::Since;
 use crate::deadline::Deadline;
-use crate::extension::DefinitionExtension;
-use crate::sparse_box::SparseBox;
+use crate::schedule::ZoneOffsets;
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
 use crate::workflow::{HostOrder, Step, StepWork, Workspace, add_set_up};
@@ -114,9 +113,31 @@ pub struct Definition {
     /// The title of its runs, with [references](crate::template) to parameters.
     #[serde(with = "Since::<23>")]
     pub title: Option<String>,
-    /// The fields that were added after release 0.3.0.
+    /// Whether it has an `env` of its own. The actions hold the variables.
     #[serde(with = "Since::<24>")]
-    pub extension: SparseBox<DefinitionExtension>,
+    pub has_env: bool,
+    /// The options of each part of its trigger. It may be empty, unless a list has an event.
+    #[serde(with = "Since::<24>")]
+    pub trigger_options: Vec<TriggerOptions>,
+    /// Whether a parameter comes from the [previous result](crate::task::parameters::PREVIOUS_RESULT).
+    #[serde(with = "Since::<24>")]
+    pub reads_previous: bool,
+    /// Its `hosts.order`.
+    #[serde(with = "Since::<24>")]
+    pub host_order: Option<HostOrder>,
+    /// The zone of its trigger, if it refers to its name, or to its run in a default, a title or a call. Otherwise those are text.
+    #[serde(with = "Since::<25>")]
+    pub offsets: Option<ZoneOffsets>,
+    /// Whether a parameter is secret or a file, or a reference is the base of a URL. An older release could not run it.
+    #[serde(with = "Since::<25>")]
+    pub has_special_values: bool,
+    /// How long its artifacts are kept, in place of its `keep_executions`.
+    #[serde(with = "Since::<26>")]
+    pub keep_artifacts: Option<Span>,
+    /// Whether a monitor's `timeout` is meant although it equals [`Definition::TIMEOUT`].
+    /// Otherwise that value says that the monitor has none, as it does in older formats.
+    #[serde(with = "Since::<26>")]
+    pub has_own_run_limit: bool,
 }
 
 /// The rights with which a definition was saved.
@@ -126,8 +147,23 @@ pub struct Author {
     pub subject: Arc<str>,
     /// The label limit of its API key, each as `name=value`.
     pub labels: Vec<Arc<str>>,
-    /// The names of its permissions. Recorded for builtin operations only.
+    /// The names of its permissions. Recorded for builtin operations only. [`Self::owner_labels`] are stored here too.
     pub permissions: Vec<Arc<str>>,
+}
+
+impl Author {
+    /// Marks a label of the owner's grant among the stored `permissions`. No permission has such a name.
+    const OWNER_LABEL: &str = "owner-label:";
+
+    /// The labels of the owner's grant, if the author is not the owner. Unlike `labels`, they give the author no secrets.
+    pub fn owner_labels(&self) -> impl Iterator<Item = &str> {
+        self.permissions.iter().filter_map(|name| name.strip_prefix(Self::OWNER_LABEL))
+    }
+
+    /// Adds to [`Self::owner_labels`].
+    pub fn add_owner_labels(&mut self, labels: &[Arc<str>]) {
+        self.permissions.extend(labels.iter().map(|label| format!("{}{label}", Self::OWNER_LABEL).into()));
+    }
 }
 
 /// The leading fields of a definition: enough to search tasks by name, at a fraction of the decoding cost.
@@ -202,15 +238,22 @@ impl Definition {
             keep_executions: None,
             per_key: None,
             title: None,
-            extension: SparseBox::NONE,
+            has_env: false,
+            trigger_options: Vec::new(),
+            reads_previous: false,
+            host_order: None,
+            offsets: None,
+            has_special_values: false,
+            keep_artifacts: None,
+            has_own_run_limit: false,
         }
     }
 
     /// Whether `{{run.…}}` is a [reference](crate::run_values) in it. In a task that release 0.3.0 accepts, it is text.
     #[must_use]
     pub fn has_run_references(&self) -> bool {
-        self.extension.has_env
-            || self.extension.offsets.is_some()
+        self.has_env
+            || self.offsets.is_some()
             || self.action.leaves().any(|action| action.script().is_some() || action.workspace().is_some())
     }
 
@@ -229,14 +272,14 @@ impl Definition {
     /// Whether it is a workflow with `order: by_host`.
     #[must_use]
     pub fn is_rollout(&self) -> bool {
-        self.extension.host_order == Some(HostOrder::ByHost)
+        self.host_order == Some(HostOrder::ByHost)
             && self.runs_on_each_host()
             && !self.action.steps().is_empty()
     }
 
     /// Whether its `overlap` also applies to backfills and manual retries.
     pub(crate) fn is_exclusive(&self) -> bool {
-        self.extension.reads_previous || self.is_rollout()
+        self.reads_previous || self.is_rollout()
     }
 
     /// Whether one of its steps has an item for each host, and so `matrix.host`.
@@ -261,9 +304,7 @@ impl Definition {
         if self.has_steps() && !matches!(self.action, Action::Workflow { .. }) {
             let name = if self.runs_on_each_host() { Self::HOSTS_STEP } else { Workspace::MAIN_STEP };
             steps.to_mut().push(Step::new(name, StepWork::Action(self.action.clone())));
-            steps.to_mut()[0]
-                .extension
-                .change(|extension| extension.is_whole_task = !self.runs_on_each_host());
+            steps.to_mut()[0].options.change(|options| options.is_whole_task = !self.runs_on_each_host());
         }
         if self.workspace().is_some() {
             add_set_up(self, steps.to_mut());

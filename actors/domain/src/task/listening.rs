@@ -44,7 +44,7 @@ impl Listening {
     #[must_use]
     pub fn of(definition: &Definition) -> Option<Self> {
         let mut all = Vec::new();
-        for (part, extension) in definition.triggers() {
+        for (part, options) in definition.triggers() {
             let Trigger::Event { name, filter } = part else { continue };
             let filter =
                 filter.iter().map(|(pointer, value)| (pointer.as_str().into(), value.as_str().into()));
@@ -53,7 +53,7 @@ impl Listening {
                 filter: filter.collect(),
                 from: definition.start_at,
                 until: definition.end_at,
-                expression: extension.filter.clone(),
+                expression: options.filter.clone(),
                 others: Vec::new(),
             });
         }

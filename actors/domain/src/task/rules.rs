@@ -14,9 +14,8 @@ use super::trigger::{AfterCondition, IfPast, Trigger};
 use crate::agent::{self, HostRequirement, HostSelector};
 use crate::codec::Since;
 use crate::deadline::DeadlineRule;
-use crate::extension::RequirementExtension;
 use crate::identifier::TaskId;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::timestamp::{Span, Timestamp};
 
 /// A name that no host can have.
@@ -138,6 +137,7 @@ pub enum Timing {
 
 /// The capability that a worker needs to be granted an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Requirement {
     /// The node's own operations.
     Builtin,
@@ -161,8 +161,19 @@ pub enum Requirement {
     Container(Arc<str>, Since<20>),
     /// A host that runs the attempt under a supervisor.
     Host(Arc<HostRequirement>, Since<20>),
-    /// The variants that were added after release 0.3.0.
-    Extension(RequirementExtension),
+    /// This work, on a host whose release knows [scripts](crate::agent::SCRIPTS_FACT).
+    Scripts(Arc<Requirement>, Since<24>),
+    /// Work on a host that has workspaces.
+    Workspace {
+        /// All the work that the host must be able to do. The first is the action's own.
+        works: Vec<Requirement>,
+        /// The name of the host that must do it, unless that host is lost.
+        host: Option<Arc<str>>,
+        /// The format version that added this variant.
+        since: Since<24>,
+    },
+    /// This work, which [reboots](crate::agent::reboot) its host.
+    Reboot(Arc<Requirement>, Since<24>),
 }
 
 impl Requirement {
@@ -180,12 +191,8 @@ impl Requirement {
     pub fn work(&self) -> &Self {
         match self {
             Self::Host(needs, _) => needs.work.work(),
-            Self::Extension(
-                RequirementExtension::Scripts(work, _) | RequirementExtension::Reboot(work, _),
-            ) => work,
-            Self::Extension(RequirementExtension::Workspace(works, ..)) => {
-                works.first().unwrap_or(&Self::Builtin)
-            }
+            Self::Scripts(work, _) | Self::Reboot(work, _) => work,
+            Self::Workspace { works, .. } => works.first().unwrap_or(&Self::Builtin),
             _ => self,
         }
     }
@@ -193,8 +200,7 @@ impl Requirement {
     /// Whether the work [reboots](agent::reboot) its host.
     #[must_use]
     pub fn reboots(&self) -> bool {
-        self.host()
-            .is_some_and(|needs| matches!(needs.work, Self::Extension(RequirementExtension::Reboot(..))))
+        self.host().is_some_and(|needs| matches!(needs.work, Self::Reboot(..)))
     }
 
     /// Whether the work is a program or a container.
@@ -227,15 +233,9 @@ impl Requirement {
         }
         // Nodes know every format that the cluster uses, but agents are upgraded on their own.
         let work = match workspace {
-            Some(workspace) => {
-                Self::Extension(RequirementExtension::Workspace(workspace.needs.clone(), None, Since))
-            }
-            None if definition.action.extension().reboots => {
-                Self::Extension(RequirementExtension::Reboot(Arc::new(work), Since))
-            }
-            None if definition.has_run_references() => {
-                Self::Extension(RequirementExtension::Scripts(Arc::new(work), Since))
-            }
+            Some(workspace) => Self::Workspace { works: workspace.needs.clone(), host: None, since: Since },
+            None if definition.action.setup().reboots => Self::Reboot(Arc::new(work), Since),
+            None if definition.has_run_references() => Self::Scripts(Arc::new(work), Since),
             None => work,
         };
         let selector = hosts.map(|hosts| hosts.selector.clone());
@@ -270,7 +270,7 @@ impl Rules {
             let largest: &mut u32 = step_resources.entry(pool.as_str().into()).or_default();
             *largest = (*largest).max(*share);
         }
-        let is_unrepeatable = requirement.reboots() && !Defect::RepeatedReboot.is_planted();
+        let is_unrepeatable = requirement.reboots() && !Bug::RepeatedReboot.is_planted();
         Self {
             timing,
             misfire: definition.misfire,
@@ -387,7 +387,7 @@ impl Rules {
         if let Requirement::Host(needs, _) = &mut rules.requirement {
             let needs = Arc::make_mut(needs);
             needs.if_offline = agent::IfOffline::Wait;
-            if let Requirement::Extension(RequirementExtension::Workspace(_, place, _)) = &mut needs.work {
+            if let Requirement::Workspace { host: place, .. } = &mut needs.work {
                 *place = Some(host.clone());
             }
         }

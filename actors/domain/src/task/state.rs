@@ -12,10 +12,10 @@ use crate::agent::loan::LentWindow;
 use crate::codec::Since;
 use crate::event::PauseCause;
 use crate::execution::state::Status;
-use crate::extension::ActivityExtension;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::planted::{self, Bug};
-use crate::sparse_box::{Sparse, SparseBox};
+use crate::planted::Bug;
+use crate::sparse_box::{Sparse, SparseBox, sparse};
+use crate::test_exemption::Exemptions;
 use crate::timestamp::Timestamp;
 use crate::words::words;
 
@@ -93,9 +93,25 @@ pub struct Activity {
     /// The history of its test results, once an attempt has kept any.
     #[serde(with = "Since::<23>")]
     pub tests: Option<Box<crate::test_history::TestHistoryHead>>,
-    /// The fields that were added after release 0.3.0.
+    /// What its earlier runs leave for later ones.
     #[serde(with = "Since::<24>")]
-    pub extension: SparseBox<ActivityExtension>,
+    pub carryover: SparseBox<Carryover>,
+}
+
+/// What a task carries over from its earlier runs to later ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Carryover {
+    /// The values that parameters take from earlier results, as a JSON object by pointer. `null` stands for one that
+    /// was too long.
+    pub watermarks: Option<Sealed>,
+    /// The run whose success moves them.
+    pub latest_run: Option<ExecutionId>,
+    /// Its quarantined test cases and excluded runs.
+    pub exemptions: Exemptions,
+}
+
+sparse! {
+    Carryover { watermarks: None, latest_run: None, exemptions: Exemptions::NONE }
 }
 
 /// The duration and reason of a task's pause.
@@ -124,7 +140,7 @@ impl Sparse for Activity {
         moved_by: SparseBox::NONE,
         last_number: 0,
         tests: None,
-        extension: SparseBox::NONE,
+        carryover: SparseBox::NONE,
     };
 
     fn is_none(&self) -> bool {
@@ -161,7 +177,7 @@ impl Task {
     #[must_use]
     pub fn lent_at(&self, instant: Timestamp) -> Option<&LentWindow> {
         let window = self.activity.lent.as_deref().filter(|window| instant <= window.until);
-        window.filter(|_| !planted::has(Bug::FiredLentOccurrence))
+        window.filter(|_| !Bug::FiredLentOccurrence.is_planted())
     }
 
     /// Drops the overrides of settled instants. An occurrence moved to a later time has not run yet.

@@ -5,15 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::action::{Action, ContainerAction, HttpAction, KubernetesJob, Mount, Operation, ProcessAction};
+use super::action::{
+    Action, ContainerAction, HttpAction, KubernetesJob, Mount, Operation, ProcessAction, ProgramSetup,
+};
 use super::claims::PerKey;
 use super::definition::{Author, Definition};
 use super::parameters::Parameter;
 use super::script::{InterpreterSource, Script};
-use super::trigger::Trigger;
+use super::trigger::{Trigger, TriggerOptions};
 use crate::agent::{HostSelector, Hosts};
-use crate::extension::{ActionExtension, DefinitionExtension, StepExtension, TriggerExtension};
-use crate::workflow::{Approval, Axis, Call, CallAuthor, CheckoutOptions, Step, StepWork, Workspace};
+use crate::workflow::{
+    Approval, Axis, Call, CallAuthor, CheckoutOptions, Step, StepOptions, StepWork, Workspace,
+};
 
 /// The owner of the texts of a task's workspace. Each action has a copy of them, so they are visited repeatedly.
 pub const WORKSPACE: &str = "/workspace";
@@ -159,12 +162,12 @@ impl Fields<'_> {
     }
 
     /// Visits an action's variables, among which are the inputs of its reusable step.
-    fn variables(&mut self, env: &mut BTreeMap<String, String>, extension: &ActionExtension) {
-        let Some(uses) = &extension.uses else { return self.entries("env", INPUT, env) };
+    fn variables(&mut self, env: &mut BTreeMap<String, String>, setup: &ProgramSetup) {
+        let Some(uses) = &setup.uses else { return self.entries("env", INPUT, env) };
         let is_declared = |variable: &str| {
             let Some(input) = variable.strip_prefix(INPUT_PREFIX) else { return false };
             let input = input.split(INPUT_KEY_SEPARATOR).next().unwrap_or_default().to_ascii_lowercase();
-            extension.credentials.contains(&input) || standard_credentials(uses).contains(&input.as_str())
+            setup.credentials.contains(&input) || standard_credentials(uses).contains(&input.as_str())
         };
 
         // The variable of a list or a map has only its keys.
@@ -228,22 +231,19 @@ impl Definition {
             keep_executions: _,
             per_key,
             title,
-            extension,
-        } = self;
-        let DefinitionExtension {
             has_env: _,
-            triggers,
+            trigger_options,
             reads_previous: _,
             host_order: _,
             offsets: _,
             has_special_values: _,
             keep_artifacts: _,
             has_own_run_limit: _,
-        } = &**extension;
+        } = self;
 
         // Every execution shows its parameters and its cause, so a mask on their sources would hide nothing.
         for Parameter { schema: _, default: _, from: _ } in parameters.values() {}
-        for TriggerExtension { filter: _, parameters: _, dates: _ } in triggers {}
+        for TriggerOptions { filter: _, parameters: _, dates: _ } in trigger_options {}
         public_trigger(trigger);
 
         public_hosts(hosts.as_deref());
@@ -295,7 +295,7 @@ impl Step {
             resources: _,
             hosts,
             is_finally: _,
-            extension,
+            options,
         } = self;
         public_hosts(hosts.as_deref());
 
@@ -307,8 +307,8 @@ impl Step {
                 Axis::From(_) => {}
             }
         }
-        extension.change(|extension| {
-            let StepExtension {
+        options.change(|options| {
+            let StepOptions {
                 description: _,
                 is_join: _,
                 allows_failure: _,
@@ -322,7 +322,7 @@ impl Step {
                 is_whole_task: _,
                 reads_commit: _,
                 rollout: _,
-            } = extension;
+            } = options;
             for (index, values) in exclude.iter_mut().enumerate() {
                 fields.entries(&format!("exclude/{index}"), CONSTANT, values);
             }
@@ -400,9 +400,9 @@ fn visit_process(process: &mut ProcessAction, fields: &mut Fields<'_>) {
         artifacts,
         junit,
         kill_grace: _,
-        extension,
+        setup,
     } = process;
-    match interpreter_field(extension) {
+    match interpreter_field(setup) {
         Some(field) => {
             fields.visit(field, Slot::Item(0), NAME, program);
             for (index, argument) in args.iter_mut().enumerate() {
@@ -415,12 +415,12 @@ fn visit_process(process: &mut ProcessAction, fields: &mut Fields<'_>) {
         }
     }
     fields.optional("stdin", INPUT, stdin);
-    fields.variables(env, extension);
+    fields.variables(env, setup);
     fields.optional("user", NAME, user);
     fields.optional("directory", Class(Content::Public, References::Values), directory);
     fields.items("artifacts", NAME, artifacts);
     fields.optional("junit", NAME, junit);
-    extension.change(|extension| visit_extension(extension, fields));
+    setup.change(|setup| visit_setup(setup, fields));
 }
 
 fn visit_container(container: &mut ContainerAction, fields: &mut Fields<'_>) {
@@ -436,12 +436,12 @@ fn visit_container(container: &mut ContainerAction, fields: &mut Fields<'_>) {
         artifacts,
         junit,
         kubernetes,
-        extension,
+        setup,
     } = container;
     fields.text("image", NAME, image);
-    fields.items(interpreter_field(extension).unwrap_or("entrypoint"), INPUT, entrypoint);
+    fields.items(interpreter_field(setup).unwrap_or("entrypoint"), INPUT, entrypoint);
     fields.items("command", INPUT, command);
-    fields.variables(env, extension);
+    fields.variables(env, setup);
     for (index, Mount { source, target, read_only: _ }) in mounts.iter_mut().enumerate() {
         fields.text(&format!("mounts/{index}/source"), NAME, source);
         fields.text(&format!("mounts/{index}/target"), NAME, target);
@@ -454,20 +454,20 @@ fn visit_container(container: &mut ContainerAction, fields: &mut Fields<'_>) {
         fields.optional("kubernetes/resources", document, resources);
         fields.optional("kubernetes/template", document, template);
     }
-    extension.change(|extension| visit_extension(extension, fields));
+    setup.change(|setup| visit_setup(setup, fields));
 }
 
 /// The field that has chosen the interpreter of an action's script, if it has one.
-fn interpreter_field(extension: &ActionExtension) -> Option<&'static str> {
-    Some(match extension.script.as_ref()?.interpreter {
+fn interpreter_field(setup: &ProgramSetup) -> Option<&'static str> {
+    Some(match setup.script.as_ref()?.interpreter {
         InterpreterSource::Field => "interpreter",
         InterpreterSource::Default | InterpreterSource::Shebang => "script",
         InterpreterSource::BuiltIn(_) => "uses",
     })
 }
 
-fn visit_extension(extension: &mut ActionExtension, fields: &mut Fields<'_>) {
-    let ActionExtension {
+fn visit_setup(setup: &mut ProgramSetup, fields: &mut Fields<'_>) {
+    let ProgramSetup {
         script,
         inherited: _,
         workspace,
@@ -479,7 +479,7 @@ fn visit_extension(extension: &mut ActionExtension, fields: &mut Fields<'_>) {
         secrets_in_artifacts,
         credentials: _,
         has_stdout_result: _,
-    } = extension;
+    } = setup;
     fields.items("path", NAME, path);
     fields.items("secrets_in_artifacts", NAME, secrets_in_artifacts);
     if let Some(Script { text, interpreter: _ }) = script {

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
+use crate::expression::Expression;
 use crate::identifier::TaskId;
+use crate::schedule::DateRules;
+use crate::task::sealed::Sealed;
 use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
 
@@ -79,6 +82,18 @@ pub enum Trigger {
         /// The format version that added this trigger.
         since: Since<23>,
     },
+}
+
+/// The options of a schedule or an event in a [`Trigger`]. The definition holds them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TriggerOptions {
+    /// What an event must satisfy besides the filter with pointers.
+    pub filter: Option<Expression>,
+    /// The values that it gives its task's parameters, as a JSON object.
+    pub parameters: Option<Sealed>,
+    /// Its business days, the start of its day, and the zone of an `after` trigger.
+    #[serde(with = "Since::<25>")]
+    pub dates: DateRules,
 }
 
 impl Trigger {

@@ -6,32 +6,31 @@ use super::definition::Definition;
 use super::plan::Timetable;
 use super::sealed::Sealed;
 use super::state::Task;
-use super::trigger::Trigger;
+use super::trigger::{Trigger, TriggerOptions};
 use crate::capability::Capability;
 use crate::command::{Due, Origin, Request};
-use crate::extension::{BackfillExtension, RequestExtension, TriggerExtension};
 use crate::identifier::TaskId;
 use crate::replica::Replica;
 use crate::schedule::{DateRules, Schedule};
-use crate::start::{FireKind, StartRequest};
+use crate::start::{BackfillValues, FireKind, StartRequest};
 use crate::timestamp::Timestamp;
 
 /// The position for an instant that gets no values.
 const NO_SCHEDULE: u8 = u8::MAX;
 
 impl Definition {
-    /// The parts of its trigger, each with its later fields.
-    pub fn triggers(&self) -> impl Iterator<Item = (&Trigger, &TriggerExtension)> {
-        const NONE: &TriggerExtension =
-            &TriggerExtension { filter: None, parameters: None, dates: DateRules::NONE };
+    /// The parts of its trigger, each with its options.
+    pub fn triggers(&self) -> impl Iterator<Item = (&Trigger, &TriggerOptions)> {
+        const NONE: &TriggerOptions =
+            &TriggerOptions { filter: None, parameters: None, dates: DateRules::NONE };
         let parts = self.trigger.parts().iter().enumerate();
-        parts.map(|(position, part)| (part, self.extension.triggers.get(position).unwrap_or(NONE)))
+        parts.map(|(position, part)| (part, self.trigger_options.get(position).unwrap_or(NONE)))
     }
 
     /// The values of a part of its trigger.
     #[must_use]
     pub fn values_of_trigger(&self, position: u8) -> Option<Sealed> {
-        self.extension.triggers.get(usize::from(position))?.parameters.clone()
+        self.trigger_options.get(usize::from(position))?.parameters.clone()
     }
 
     /// The values of an event, by its position among the events.
@@ -42,7 +41,7 @@ impl Definition {
     /// Whether one of its schedules gives values.
     #[must_use]
     pub fn has_schedule_values(&self) -> bool {
-        self.triggers().any(|(part, extension)| part.has_schedule() && extension.parameters.is_some())
+        self.triggers().any(|(part, options)| part.has_schedule() && options.parameters.is_some())
     }
 
     /// For each instant, the position of the first schedule that has it, or one beyond the list. Schedules that all
@@ -53,10 +52,7 @@ impl Definition {
         let mut positions = vec![NO_SCHEDULE; instants.len()];
         for (part, position) in parts.iter().zip(0..NO_SCHEDULE).filter(|(part, _)| part.has_schedule()) {
             let values = self.values_of_trigger(position);
-            if self
-                .triggers()
-                .all(|(other, extension)| !other.has_schedule() || extension.parameters == values)
-            {
+            if self.triggers().all(|(other, options)| !other.has_schedule() || options.parameters == values) {
                 return vec![position; instants.len()];
             }
 
@@ -94,7 +90,7 @@ fn dating_timetable(replica: &Replica, task: &Task) -> Option<Timetable> {
 /// proposer calls it.
 #[must_use]
 pub fn with_schedules(replica: &Replica, origin: &Origin, mut request: Request) -> Request {
-    let add_values = |task: TaskId, instants: &[Timestamp], values: &mut BackfillExtension| {
+    let add_values = |task: TaskId, instants: &[Timestamp], values: &mut BackfillValues| {
         let Origin::Client(client) = origin else { return None };
         let task = replica.task(replica.tenant_number(&client.tenant)?, task)?;
         if values.dates.is_empty()
@@ -106,7 +102,7 @@ pub fn with_schedules(replica: &Replica, origin: &Origin, mut request: Request) 
             values.positions = definition.schedules_at(task.id, task.created_at, instants);
             values.of_schedules.extend(definition.triggers().map(|(_, it)| it.parameters.clone()));
         }
-        (*values != BackfillExtension::default()).then_some(())
+        (*values != BackfillValues::default()).then_some(())
     };
 
     match &mut request {
@@ -129,13 +125,13 @@ pub fn with_schedules(replica: &Replica, origin: &Origin, mut request: Request) 
             fire(replica, &items, kind).unwrap_or(request)
         }
         &mut Request::Backfill { task, ref mut instants, concurrency } => {
-            let mut values = BackfillExtension::default();
+            let mut values = BackfillValues::default();
             if add_values(task, instants, &mut values).is_none() {
                 return request;
             }
             StartRequest::Backfill { task, instants: std::mem::take(instants), concurrency, values }.into()
         }
-        Request::Extension(RequestExtension::Start(start, _)) => {
+        Request::Start(start, _) => {
             if let StartRequest::Backfill { task, instants, values, .. }
             | StartRequest::MakeUp { task, instants, values, .. }
             | StartRequest::CatchUp { task, instants, values, .. } = &mut **start

@@ -16,7 +16,7 @@ mod bucket;
 use std::collections::VecDeque;
 
 use self::bucket::Bucket;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::timestamp::Timestamp;
 
 const LEVELS: usize = 8;
@@ -259,7 +259,7 @@ impl<K: Copy> Wheel<K> {
     fn empty_slot(&mut self, level: usize, slot: usize) {
         self.levels[level].occupied &= !(1 << slot);
         let mut bucket = std::mem::replace(&mut self.levels[level].slots[slot], Bucket::new());
-        let lost = usize::from(level > 1 && planted::has(Bug::DroppedTimer));
+        let lost = usize::from(level > 1 && Bug::DroppedTimer.is_planted());
         for timer in bucket.drain().skip(lost) {
             self.place(timer);
         }

@@ -1,17 +1,19 @@
 //! The steps of a workflow, as the client defined them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Exclusion, Poll, Wait, WorkspaceUse};
 use crate::agent::Hosts;
 use crate::codec::Since;
 use crate::execution::state::Status;
-use crate::extension::StepExtension;
+use crate::expression::Expression;
 use crate::identifier::TaskId;
-use crate::sparse_box::SparseBox;
+use crate::sparse_box::{SparseBox, sparse};
 use crate::task::action::Action;
-use crate::task::definition::Retry;
+use crate::task::definition::{Delivery, Retry};
 use crate::task::parameters::Parameter;
 use crate::task::retry_on::RetryOn;
 use crate::timestamp::Span;
@@ -51,9 +53,64 @@ pub struct Step {
     /// of the run.
     #[serde(with = "Since::<23>")]
     pub is_finally: bool,
-    /// The fields that were added after release 0.3.0.
+    /// The settings that most steps leave out.
     #[serde(with = "Since::<24>")]
-    pub extension: SparseBox<StepExtension>,
+    pub options: SparseBox<StepOptions>,
+}
+
+/// The settings of a [`Step`] that most steps leave out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepOptions {
+    /// A human-readable description.
+    pub description: String,
+    /// Whether it has `when: none_failed`. Its `when` is then that of a step that does the run's regular work.
+    pub is_join: bool,
+    /// Whether its failure counts as a success, except for steps with `when: failed`.
+    pub allows_failure: bool,
+    /// Its `if`, in place of a condition with pointers.
+    pub expression: Option<Expression>,
+    /// The combinations that its matrix leaves out.
+    pub exclude: Vec<Exclusion>,
+    /// Its directory, if its task has a workspace.
+    pub workspace: WorkspaceUse,
+    /// The number of [shards](crate::workflow::split) of each combination.
+    pub split: Option<u32>,
+    /// What it waits for. Its `work` is then [`Wait::WORK`].
+    #[serde(with = "Since::<25>")]
+    pub wait: Option<Box<Wait>>,
+    /// How its action is repeated.
+    #[serde(with = "Since::<25>")]
+    pub poll: Option<Box<Poll>>,
+    /// Replaces the task's `delivery`.
+    #[serde(with = "Since::<26>")]
+    pub delivery: Option<Delivery>,
+    /// Only in a plan: see [`StartOptions::is_whole_task`](crate::execution::binding::StartOptions::is_whole_task).
+    #[serde(skip)]
+    pub is_whole_task: bool,
+    /// Only in a plan: whether it refers to the run's commit.
+    #[serde(skip)]
+    pub reads_commit: bool,
+    /// Only in a plan: the hosts of the [rollout](crate::task::definition::Definition::is_rollout), if each goes through it.
+    #[serde(skip)]
+    pub rollout: Option<Arc<Hosts>>,
+}
+
+sparse! {
+    StepOptions {
+        description: String::new(),
+        is_join: false,
+        allows_failure: false,
+        expression: None,
+        exclude: Vec::new(),
+        workspace: WorkspaceUse::Shared,
+        split: None,
+        wait: None,
+        poll: None,
+        delivery: None,
+        reads_commit: false,
+        rollout: None,
+        is_whole_task: false,
+    }
 }
 
 impl Step {
@@ -75,7 +132,7 @@ impl Step {
             resources: BTreeMap::new(),
             hosts: None,
             is_finally: false,
-            extension: SparseBox::NONE,
+            options: SparseBox::NONE,
         }
     }
 
@@ -110,7 +167,7 @@ impl Step {
     #[must_use]
     pub fn is_settled_by(&self, status: Status) -> bool {
         matches!(status, Status::Succeeded | Status::Skipped)
-            || status.is_failure() && self.extension.allows_failure
+            || status.is_failure() && self.options.allows_failure
     }
 
     /// Whether it runs although its run was cancelled or timed out. Nobody is asked to approve a stopped run.

@@ -14,7 +14,7 @@ use crate::json::{Json, quoted};
 use crate::limits::{
     EXCLUSIONS_MAX, HOST_NAMES_BYTES_MAX, MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX, SMALL_VALUE_BYTES_MAX,
 };
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::task::sealed::Sealed;
 use crate::template::as_text;
 
@@ -121,7 +121,7 @@ impl Matrix {
     /// This matrix without some combinations.
     #[must_use]
     pub fn without(self, exclusions: &[Exclusion]) -> Self {
-        if exclusions.is_empty() || self.combinations() == 0 || Defect::IgnoredExclusion.is_planted() {
+        if exclusions.is_empty() || self.combinations() == 0 || Bug::IgnoredExclusion.is_planted() {
             return self;
         }
 

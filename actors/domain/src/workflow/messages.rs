@@ -110,7 +110,7 @@ pub struct KeptStep {
     /// The items of its matrix that succeeded. For a rollout, see [`KeptRollout`](super::KeptRollout).
     pub succeeded: Vec<u32>,
     /// Its results by item, or at 0 without a matrix, if [a later step reads them](super::PlannedStep::is_read).
-    /// Shards that continue also have their [`SplitState`](super::split::SplitState) here.
+    /// The state of its shards is stored here too; see [`Self::with_split`].
     pub results: Vec<(u32, Sealed)>,
     /// Its hosts by item, if it ran on each host. A retry keeps them.
     #[serde(with = "Since::<20>")]

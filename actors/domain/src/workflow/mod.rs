@@ -16,7 +16,7 @@ pub mod split;
 mod waiting;
 mod workspace;
 
-pub use definition::{Approval, Axis, Call, CallAuthor, Step, StepWork, When};
+pub use definition::{Approval, Axis, Call, CallAuthor, Step, StepOptions, StepWork, When};
 pub(crate) use matrix::abbreviated_item;
 pub use matrix::{Exclusion, Matrix, MatrixError, item_label};
 pub use messages::{

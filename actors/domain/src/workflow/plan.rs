@@ -8,7 +8,6 @@ use crate::agent::{Hosts, RunOn};
 use crate::codec::{self, Since};
 use crate::execution::state::Status;
 use crate::expression::Expression;
-use crate::extension::DefinitionExtension;
 use crate::task::action::{Action, Operation};
 use crate::task::definition::Definition;
 use crate::task::parameters::Parameter;
@@ -65,13 +64,13 @@ impl PlannedStep {
     /// Whether each host of a rollout goes through it.
     #[must_use]
     pub fn is_by_host(&self) -> bool {
-        self.step.extension.rollout.is_some()
+        self.step.options.rollout.is_some()
     }
 
     /// Whether it is an approval that its own expression can waive.
     #[must_use]
     pub fn is_conditional_approval(&self) -> bool {
-        self.step.approval().is_some() && self.step.extension.expression.is_some()
+        self.step.approval().is_some() && self.step.options.expression.is_some()
     }
 }
 
@@ -112,7 +111,7 @@ impl Plan {
             let mut decision_reads =
                 among_ancestors(step.condition.keys().filter_map(|pointer| step_of(pointer)).collect());
             decision_reads.extend(&matrix_reads);
-            let paths = step.extension.expression.as_ref().map(Expression::paths).unwrap_or_default();
+            let paths = step.options.expression.as_ref().map(Expression::paths).unwrap_or_default();
             let named = paths.iter().filter(|path| path.first().is_some_and(|root| root == "steps"));
             decision_reads
                 .extend(among_ancestors(named.filter_map(|path| Some(path.get(1)?.as_str())).collect()));
@@ -139,10 +138,10 @@ impl Plan {
                 each_host.map(|(hosts, copy)| Hosts { run: hosts.run, wait: hosts.wait, ..*copy });
             let mut planned = step.clone();
             if has_set_up && (text.contains("run.commit") || text.contains("ESCAPEMENT_RUN_COMMIT")) {
-                planned.extension.change(|extension| extension.reads_commit = true);
+                planned.options.change(|options| options.reads_commit = true);
             }
             if rollout.is_some() && !step.precedes_rollout() {
-                planned.extension.change(|extension| extension.rollout.clone_from(&rollout));
+                planned.options.change(|options| options.rollout.clone_from(&rollout));
             }
             positions.entry(&step.name).or_insert(steps.len());
             steps.push(PlannedStep {
@@ -154,7 +153,7 @@ impl Plan {
                 action_reads,
                 decision_reads,
                 unchecked_parameters,
-                is_read: step.extension.is_whole_task || step.workspace().is_some_and(|it| it.is_set_up),
+                is_read: step.options.is_whole_task || step.workspace().is_some_and(|it| it.is_set_up),
                 feeds_matrix: false,
                 rules,
                 definition: sealed,
@@ -190,7 +189,7 @@ impl Plan {
         self.steps
             .iter()
             .enumerate()
-            .find_map(|(position, it)| Some((position, it.step.extension.rollout.as_deref()?)))
+            .find_map(|(position, it)| Some((position, it.step.options.rollout.as_deref()?)))
     }
 
     /// Whether a step takes its hosts from its task. The set-up has those of the steps that share its directory.
@@ -215,7 +214,7 @@ impl Plan {
     /// needs no commit.
     pub(crate) fn follows_set_up(&self, step: usize) -> bool {
         let mut branch =
-            self.steps[step].ancestors.iter().chain([&step]).map(|it| &self.steps[*it].step.extension);
+            self.steps[step].ancestors.iter().chain([&step]).map(|it| &self.steps[*it].step.options);
         step > 0
             && self.has_workspace()
             && branch.any(|it| it.workspace != WorkspaceUse::None || it.reads_commit)
@@ -309,7 +308,7 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
         Some(retry) => (retry, step.retry_on.clone(), step.max_losses),
         None if let Some(poll) = step.poll() => (poll.retry(), None, workflow.max_losses),
         // A program may fail after it has requested the reboot, so only the step can ask for retries.
-        None if action.extension().reboots => (crate::task::definition::Retry::NONE, None, None),
+        None if action.setup().reboots => (crate::task::definition::Retry::NONE, None, None),
         None => (workflow.retry, workflow.retry_on.clone(), workflow.max_losses),
     };
     let hosts = workflow.hosts_of(step).map(|hosts| {
@@ -333,16 +332,12 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
         max_losses,
         circuit_breaker: workflow.circuit_breaker.filter(|_| step.poll().is_none()),
         execution_timeout: step.poll().map(|poll| poll.within).or(step.wait().and_then(Wait::within)),
-        delivery: step.extension.delivery.unwrap_or(workflow.delivery),
+        delivery: step.options.delivery.unwrap_or(workflow.delivery),
         priority: workflow.priority,
         resources: step.resources.clone(),
         author: workflow.author.clone(),
-        extension: DefinitionExtension {
-            // This also keeps a shard from agents that are too old for it.
-            has_env: workflow.has_run_references() || step.extension.split.is_some(),
-            ..DefinitionExtension::default()
-        }
-        .into(),
+        // This also keeps a shard from agents that are too old for it.
+        has_env: workflow.has_run_references() || step.options.split.is_some(),
         ..Definition::new(workflow.name.clone(), Trigger::Manual, action)
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Plan, PlannedStep, When};
 use crate::event::SkipReason;
 use crate::execution::state::Status;
-use crate::planted::Defect;
+use crate::planted::Bug;
 
 /// Why a step was skipped, unless its own `if` or `if_offline` did that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +93,7 @@ impl PlannedStep {
             Some(SkipRefusal::Approval)
         } else if self.is_set_up() {
             Some(SkipRefusal::SetUp)
-        } else if self.step.extension.is_whole_task {
+        } else if self.step.options.is_whole_task {
             Some(SkipRefusal::WholeTask)
         } else {
             self.is_by_host().then_some(SkipRefusal::Rollout)
@@ -108,8 +108,7 @@ impl Plan {
     pub fn is_skip_outdated(&self, step: usize, end_of: &dyn Fn(usize) -> Option<StepEnd>) -> bool {
         let planned = &self.steps[step];
         let Some(cause) = end_of(step).and_then(|end| end.skip_cause) else { return false };
-        if planned.ancestors.iter().any(|it| end_of(*it).is_none()) || Defect::UnfinishedSuccess.is_planted()
-        {
+        if planned.ancestors.iter().any(|it| end_of(*it).is_none()) || Bug::UnfinishedSuccess.is_planted() {
             return false;
         }
 
@@ -128,7 +127,7 @@ impl Plan {
         let has_passed = |step: &usize| {
             end_of(*step).is_some_and(|end| {
                 end.status == Status::Succeeded || end.skip_cause == Some(SkipCause::Operator)
-            }) || has_failed(step) && self.steps[*step].step.extension.allows_failure
+            }) || has_failed(step) && self.steps[*step].step.options.allows_failure
         };
         let is_harmless =
             |step: &usize| has_passed(step) || end_of(*step).is_some_and(|end| end.status == Status::Skipped);
@@ -140,7 +139,7 @@ impl Plan {
             When::Always => true,
             When::Succeeded if step.is_finally => is_run_successful(),
             When::Failed if step.is_finally => !is_run_successful(),
-            When::Succeeded if step.extension.is_join => planned.ancestors.iter().all(is_harmless),
+            When::Succeeded if step.options.is_join => planned.ancestors.iter().all(is_harmless),
             When::Succeeded => planned.needs.iter().all(has_passed),
             When::Failed => planned.needs.iter().any(has_failed),
         }

@@ -3,11 +3,11 @@
 //! A shard is a matrix item with one more axis. Each computes the whole division, and keeps it as its *receipt*. Equal receipts
 //! prove that each name was in exactly one shard. Does not contain: how a list is divided.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::Step;
+use super::{KeptStep, Step};
 use crate::codec;
 use crate::execution::artifact::Artifact;
 use crate::task::action::Action;
@@ -46,31 +46,44 @@ pub struct SplitState {
     pub receipts: BTreeMap<u32, u64>,
 }
 
-impl SplitState {
-    /// The item under which it is among the results of a [`KeptStep`](super::KeptStep), which cannot gain a field.
-    pub const ITEM: u32 = u32::MAX;
+/// The item under which a [`SplitState`] is stored among the `results` of a [`KeptStep`]. No matrix has so many items.
+const STORED_ITEM: u32 = u32::MAX;
 
-    /// Its entry in those results.
+impl KeptStep {
+    /// Adds the state of its shards, if it has any.
     #[must_use]
-    pub fn to_kept(&self) -> (u32, Sealed) {
-        (Self::ITEM, Sealed::in_clear(codec::encode(self)))
+    pub fn with_split(mut self, split: Option<SplitState>) -> Self {
+        self.results.extend(split.map(|split| (STORED_ITEM, Sealed::in_clear(codec::encode(&split)))));
+        self
     }
 
-    pub(crate) fn of_kept(kept: &Sealed) -> Option<Self> {
-        codec::decode::<_, { codec::UNLIMITED }>("split", kept.open().ok()?).ok()
+    /// The state of its shards, if they continue.
+    pub(crate) fn split(&self) -> Option<SplitState> {
+        let (_, stored) = self.results.iter().rfind(|(item, _)| *item == STORED_ITEM)?;
+        codec::decode::<_, { codec::UNLIMITED }>("split", stored.open().ok()?).ok()
+    }
+
+    /// The results of its items.
+    pub(crate) fn item_results(&self) -> impl Iterator<Item = &(u32, Sealed)> {
+        self.results.iter().filter(|(item, _)| *item != STORED_ITEM)
+    }
+
+    /// Drops the results of all other items. The state of its shards stays.
+    pub(crate) fn retain_results(&mut self, items: &BTreeSet<u32>) {
+        self.results.retain(|(item, _)| items.contains(item) || *item == STORED_ITEM);
     }
 }
 
 impl Step {
     /// The names of the axes of its matrix, with that of its shards.
     pub fn axes(&self) -> impl Iterator<Item = &str> {
-        self.matrix.keys().map(String::as_str).chain(self.extension.split.map(|_| AXIS))
+        self.matrix.keys().map(String::as_str).chain(self.options.split.map(|_| AXIS))
     }
 
     /// Whether it has a matrix or shards.
     #[must_use]
     pub fn has_items(&self) -> bool {
-        !self.matrix.is_empty() || self.extension.split.is_some()
+        !self.matrix.is_empty() || self.options.split.is_some()
     }
 }
 

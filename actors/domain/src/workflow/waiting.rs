@@ -133,13 +133,13 @@ impl Step {
     /// What it waits for, if it is a `wait`.
     #[must_use]
     pub fn wait(&self) -> Option<&Wait> {
-        self.extension.wait.as_deref()
+        self.options.wait.as_deref()
     }
 
     /// Its `poll`.
     #[must_use]
     pub fn poll(&self) -> Option<&Poll> {
-        self.extension.poll.as_deref()
+        self.options.poll.as_deref()
     }
 }
 

@@ -96,9 +96,9 @@ impl Workspace {
     #[must_use]
     pub fn git_for(&self, action: &Action) -> ProcessAction {
         let mut git = ProcessAction::new(Self::GIT);
-        git.extension.change(|extension| {
-            extension.workspace = Some(Self { is_set_up: true, ..self.clone() });
-            extension.checkout.clone_from(&action.extension().checkout);
+        git.setup.change(|setup| {
+            setup.workspace = Some(Self { is_set_up: true, ..self.clone() });
+            setup.checkout.clone_from(&action.setup().checkout);
         });
 
         // The variables of a container describe its image, and not the host.
@@ -158,7 +158,7 @@ pub(crate) fn add_set_up(definition: &Definition, steps: &mut Vec<Step>) -> Opti
     });
 
     for step in steps.iter_mut().filter(|step| {
-        step.needs.is_empty() && !step.is_finally && step.extension.workspace != WorkspaceUse::None
+        step.needs.is_empty() && !step.is_finally && step.options.workspace != WorkspaceUse::None
     }) {
         step.needs.push(set_up.name.clone());
     }
@@ -175,8 +175,8 @@ fn note_needs(steps: &mut [Step]) {
     for step in steps.iter_mut().rev() {
         let StepWork::Action(action) = &mut step.work else { continue };
         let own = Requirement::of_action(action);
-        action.change_extension(|extension| {
-            let Some(workspace) = &mut extension.workspace else { return };
+        action.change_setup(|setup| {
+            let Some(workspace) = &mut setup.workspace else { return };
             if workspace.is_shared && !workspace.is_set_up && !of_sharers.contains(&own) {
                 of_sharers.push(own.clone());
             }

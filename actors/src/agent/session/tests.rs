@@ -4,7 +4,7 @@ use std::io;
 
 use escapement_domain::agent::borrowed::Borrowed;
 use escapement_domain::agent::loan::{LentDecision, LentOccurrence};
-use escapement_domain::agent::protocol::{Chunk, LoanAssignment, LoanTerms, SyncResponse};
+use escapement_domain::agent::protocol::{Chunk, LoanAssignment, LoanTerms};
 use escapement_domain::codec;
 use escapement_domain::command::{Programs, WorkerCapabilities};
 use escapement_domain::execution::state::Occurrence;
@@ -135,7 +135,7 @@ fn the_host_declines_an_occurrence_that_it_started_early_under_an_ended_loan() {
         order: Some(EncodedOrder(Vec::new())),
     };
     session.follow(assignment, None, Duration::ZERO, &BTreeSet::new());
-    let request = session.request(report).sync;
+    let request = session.request(report);
     assert_eq!((request.attempts[0].id, request.loans), (id, Vec::new()));
     assert_eq!(request.attempts[0].end.as_ref().unwrap().0, started_early(id, Timestamp(1)));
 }
@@ -147,6 +147,6 @@ fn only_the_results_of_lent_attempts_hold_back_the_outcomes_of_a_loan() {
         let known =
             Known { stored: Position::default(), lost_after: WAIT_MAX, exclusive_task: None, is_lent };
         session.known = BusyHost.attempts().iter().map(|local| (local.id, known)).collect();
-        assert_eq!(session.request(report.clone()).sync.loans[0].outcomes.len(), outcomes);
+        assert_eq!(session.request(report.clone()).loans[0].outcomes.len(), outcomes);
     }
 }

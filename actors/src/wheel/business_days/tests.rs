@@ -2,7 +2,6 @@
 
 use escapement_domain::codec::{Since, VERSION};
 use escapement_domain::command::{Client, NewTask, Origin};
-use escapement_domain::extension::{CalendarExtension, TriggerExtension};
 use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 use escapement_domain::schedule::{BusinessDays, Roll};
@@ -10,7 +9,7 @@ use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::{Definition, Overlap};
 use escapement_domain::task::rules::Rules;
 use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
+use escapement_domain::task::trigger::{Dst, Syntax, Trigger, TriggerOptions};
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 
@@ -46,9 +45,9 @@ impl Closing {
             trigger,
             Action::Builtin { operation: Operation::Noop, parameters: None },
         );
-        let mut extension = TriggerExtension::default();
-        extension.dates.business_days = Some(BusinessDays { calendar: "bank".into(), roll, offset: 0 });
-        definition.extension.change(|it| it.triggers = vec![extension]);
+        let mut options = TriggerOptions::default();
+        options.dates.business_days = Some(BusinessDays { calendar: "bank".into(), roll, offset: 0 });
+        definition.trigger_options = vec![options];
         definition.overlap = Overlap::Allow;
 
         let rules = Box::new(Rules::of(&definition));
@@ -79,15 +78,7 @@ impl Closing {
 
     fn save(&mut self, mode: CalendarMode, days: &str) {
         let days = days.split(' ').map(|days| days.parse().expect("days")).collect();
-        let extension = CalendarExtension::default();
-        let calendar = Calendar {
-            description: String::new(),
-            mode,
-            timezone: None,
-            days,
-            windows: Vec::new(),
-            extension,
-        };
+        let calendar = Calendar { mode, days, ..Calendar::default() };
         self.submit(Request::PutCalendar { name: "bank".into(), calendar });
     }
 

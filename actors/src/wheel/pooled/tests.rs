@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use escapement_domain::codec::{Since, VERSION};
 use escapement_domain::command::{Client, NewTask, Origin, Request};
-use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::schedule::calendar::CalendarMode;
 use escapement_domain::task::action::{Action, Operation};
@@ -41,12 +40,9 @@ fn leader_with(tasks: &[(&str, bool)]) -> VirtualLeader {
         .expect("adopted");
     for ((tenant, has_calendar), number) in tasks.iter().zip(1..) {
         let calendar = Calendar {
-            description: String::new(),
             mode: CalendarMode::Exclude,
-            timezone: None,
             days: vec!["12-24".parse().expect("a day")],
-            windows: Vec::new(),
-            extension: CalendarExtension::default(),
+            ..Calendar::default()
         };
         let trigger = Trigger::Interval { every: Span::minutes(1), anchor: None };
         let action = Action::Builtin { operation: Operation::Noop, parameters: None };

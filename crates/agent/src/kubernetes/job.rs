@@ -298,7 +298,7 @@ impl JobBuilder<'_> {
         let container = main_container(&mut template).map_err(not_allowed)?;
         variables.pass(container, [&written, &action], own).map_err(not_allowed)?;
         let container = text(&container["name"]).to_owned();
-        if let Some(script) = &action.extension.script {
+        if let Some(script) = &action.setup.script {
             variables.mount_script(script, &mut template).map_err(not_allowed)?;
         }
         let terms = Terms {
@@ -309,7 +309,7 @@ impl JobBuilder<'_> {
             output_bytes: self.rules.output_limit(&action.limits),
             container,
             has_secret: !variables.secret.is_empty() || !masked.is_empty(),
-            is_script: action.extension.script.is_some(),
+            is_script: action.setup.script.is_some(),
         };
         let labels = json!({ AGENT_LABEL: self.agent, ATTEMPT_LABEL: name, "escapement/task": terms.task });
         let metadata = json!({ "name": name, "labels": labels, "annotations": { TERMS_ANNOTATION: json!(terms).to_string() } });

@@ -24,8 +24,8 @@ use super::*;
 const ID: AttemptId = (ExecutionId(u128::MAX), u64::MAX);
 
 fn build(mut action: ContainerAction, spec: &Value) -> Result<NewJob, String> {
-    let mut job = KubernetesJob::default();
-    job.template = Some(json!({ "spec": spec }).to_string());
+    let job =
+        KubernetesJob { template: Some(json!({ "spec": spec }).to_string()), ..KubernetesJob::default() };
     (action.image, action.kubernetes) = ("tool:1".into(), Some(Box::new(job)));
     let order = Order {
         tenant: "acme".into(),
@@ -81,7 +81,7 @@ fn a_job_is_named_after_its_attempt_and_has_no_secret() {
 #[test]
 fn a_script_is_a_file_of_the_secret() {
     let mut action = ContainerAction { entrypoint: vec!["python3".into()], ..Default::default() };
-    action.extension.change(|it| it.script = Some(Script::new("print('$(HOME)')", InterpreterSource::Field)));
+    action.setup.change(|it| it.script = Some(Script::new("print('$(HOME)')", InterpreterSource::Field)));
     let new = build(action, &json!({})).unwrap();
 
     let pod = &new.job["spec"]["template"]["spec"];

@@ -72,7 +72,7 @@ pub(super) fn client_config(
     }
 
     let roots = Arc::new(roots);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = escapement_security::tls_provider();
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
     let mut config = builder
         .map_err(|error| error.to_string())?

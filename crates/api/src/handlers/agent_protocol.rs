@@ -11,7 +11,7 @@ use actix_web::http::header::ContentType;
 use actix_web::web::Data;
 use actix_web::{HttpMessage as _, HttpRequest, HttpResponse};
 use escapement_domain::agent::AgentRejection;
-use escapement_domain::agent::protocol::{HostRequest, MESSAGE_BYTES_MAX};
+use escapement_domain::agent::protocol::{MESSAGE_BYTES_MAX, SyncRequest};
 use escapement_domain::codec::{self, CodecError};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::response::Rejection;
@@ -142,7 +142,7 @@ pub(crate) async fn join(
 )]
 pub(crate) async fn sync(request: HttpRequest, shared: Data<Shared>, body: Content) -> HandlerResult {
     let agent = agent_of(&request)?;
-    let decoded = codec::decode::<HostRequest, MESSAGE_BYTES_MAX>("agent's request", body.bytes());
+    let decoded = codec::decode::<SyncRequest, MESSAGE_BYTES_MAX>("agent's request", body.bytes());
     // The request may be held for long.
     drop(body);
     let message = decoded.map_err(|error| {
@@ -153,7 +153,7 @@ pub(crate) async fn sync(request: HttpRequest, shared: Data<Shared>, body: Conte
             _ => problem,
         }
     })?;
-    match shared.service.agent_service().exchange_as(&agent, message).await {
+    match shared.service.agent_service().sync_as(&agent, message).await {
         Ok(response) => {
             Ok(HttpResponse::Ok().content_type(ContentType::octet_stream()).body(codec::encode(&response)))
         }

@@ -33,6 +33,7 @@ use crate::router;
 use crate::shards::link::{HttpShardLink, LINK_PATH};
 use crate::site::Site;
 
+/// The header with the id that finds a request in the node's log.
 pub const CORRELATION_ID: HeaderName = HeaderName::from_static("x-correlation-id");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
@@ -41,14 +42,21 @@ pub(crate) struct VerbatimError;
 
 /// State shared by all server workers.
 pub struct Shared {
+    /// The node's operations.
     pub service: Service,
+    /// Checks credentials.
     pub admission: Admission,
+    /// Counts requests.
     pub metrics: Metrics,
+    /// Traces requests.
     pub spans: Spans,
+    /// Passes requests to other nodes.
     pub forwarder: Forwarder,
+    /// The server's public address and its paths.
     pub site: Site,
     /// The link to the other shards, if there are any.
     pub shards: Option<HttpShardLink>,
+    /// The dashboard.
     pub pages: Box<dyn Pages>,
     /// The identity provider for dashboard sign-in.
     #[cfg(feature = "oidc")]

@@ -78,7 +78,7 @@ impl Forwarder {
         let trusted: Result<Vec<_>, _> =
             found.iter().map(|certificate| reqwest::Certificate::from_der(certificate)).collect();
         // A crypto provider that is already installed works just as well.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        escapement_security::install_tls_provider();
         let client = with_keepalive(Client::builder())
             .tls_certs_only(trusted?)
             .no_proxy()

@@ -37,6 +37,7 @@ pub struct Credential {
 }
 
 impl Credential {
+    /// Watches this token.
     pub fn new(shared: &Data<Shared>, token: &str) -> Self {
         Self { shared: shared.clone(), token: token.into(), grants: Vec::new() }
     }

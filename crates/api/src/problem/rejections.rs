@@ -3,7 +3,6 @@
 use actix_web::http::StatusCode;
 use actix_web::http::header::HeaderMap;
 use escapement_domain::agent::AgentRejection;
-use escapement_domain::extension::RejectionExtension;
 use escapement_domain::hook::HookRejection;
 use escapement_domain::response::Rejection;
 use escapement_domain::shard::ShardRejection;
@@ -19,6 +18,14 @@ fn detail_of(rejection: &Rejection) -> String {
         // The service leaves out the tasks that are hidden from the caller.
         Rejection::TaskAwaited { tasks } if tasks.is_empty() => {
             "other tasks depend on this task, and you may not read them".into()
+        }
+        Rejection::CalendarInUse { name, tasks } => {
+            let users =
+                if *tasks == 1 { "1 task references".into() } else { format!("{tasks} tasks reference") };
+            format!(
+                "{users} the calendar `{name}`: remove it from their `calendars` or `business_days` first; GET \
+                 /api/scheduled-tasks/?calendar={name} lists them"
+            )
         }
         _ => rejection.to_string(),
     }
@@ -44,6 +51,7 @@ impl From<Rejection> for Problem {
             | Rejection::Hook(HookRejection::NoSuchHook, _)
             | Rejection::NoSuchAlert { .. }
             | Rejection::NoSuchTenant { .. }
+            | Rejection::NoSuchBulkOperation(_)
             | Rejection::NoSuchLimit => Self::not_found(detail),
             Rejection::NoSuchProblem { .. } | Rejection::NoSuchIncident { .. } => {
                 Self::not_found(detail).with_subcode(Subcode::NoSuchIncident)
@@ -52,15 +60,7 @@ impl From<Rejection> for Problem {
             Rejection::ApiKeyExists { .. } => conflict("api_key_exists", "API key exists"),
             Rejection::PoolInUse { .. } => conflict("pool_in_use", "Pool in use"),
             Rejection::PoolTooSmall { .. } => unprocessable("pool_too_small", "Pool too small"),
-            Rejection::CalendarInUse { name, tasks } => {
-                let users =
-                    if *tasks == 1 { "1 task references".into() } else { format!("{tasks} tasks reference") };
-                let detail = format!(
-                    "{users} the calendar `{name}`: remove it from their `calendars` or `business_days` first; GET \
-                     /api/scheduled-tasks/?calendar={name} lists them"
-                );
-                Self { detail, ..conflict("calendar_in_use", "Calendar in use") }
-            }
+            Rejection::CalendarInUse { .. } => conflict("calendar_in_use", "Calendar in use"),
             Rejection::OccurrencePassed { .. } => conflict("occurrence_passed", "Occurrence passed"),
             Rejection::OccurrenceUnchanged { .. } => conflict("occurrence_unchanged", "Occurrence unchanged"),
             Rejection::MovedIntoThePast { .. } => unprocessable("moved_into_the_past", "Moved into the past"),
@@ -69,16 +69,7 @@ impl From<Rejection> for Problem {
             Rejection::ChainCycle { .. } => unprocessable("chain_cycle", "Dependency cycle"),
             Rejection::TaskAwaited { .. } => conflict("task_awaited", "Task has dependents"),
             Rejection::NoSuchRun => conflict("run_ended", "Run ended"),
-            Rejection::Workflow(rejection, _) => match rejection {
-                WorkflowRejection::NoApproval => conflict("no_approval", "No approval"),
-                WorkflowRejection::OwnRequest => Self::forbidden(&*detail).with_subcode(Subcode::OwnRequest),
-                WorkflowRejection::StepRetry | WorkflowRejection::CalledRetry(..) => {
-                    conflict("wrong_status", "Wrong status")
-                }
-                WorkflowRejection::NoSuchStep
-                | WorkflowRejection::CallCycle(..)
-                | WorkflowRejection::CallDepth(..) => unprocessable("invalid", "Invalid content"),
-            },
+            Rejection::Workflow(rejection, _) => Self::of_workflow(rejection, &detail),
             Rejection::RunOpen => conflict("run_open", "Run in progress"),
             Rejection::NothingToRetry => conflict("nothing_to_retry", "Nothing to retry"),
             Rejection::ConditionNotMet { .. } => conflict("condition_not_met", "Condition not met"),
@@ -103,7 +94,16 @@ impl From<Rejection> for Problem {
             Rejection::TenantHeld { .. } => conflict("tenant_held", "Tenant under legal hold"),
             Rejection::OwnerDisabled { .. } => conflict("owner_disabled", "Owner disabled"),
             Rejection::QuotaReached { .. } => unprocessable("quota_reached", "Quota reached"),
-            Rejection::Extension(rejection) => Self::of_extension(rejection, &detail),
+            Rejection::MemoryFull(..) => unprocessable("quota_reached", "Memory limit reached"),
+            Rejection::LostAccess(..) => Self::forbidden(detail),
+            Rejection::Rerun(..) => conflict("rerun_refused", "Rerun refused"),
+            Rejection::LostValue(..) => conflict("value_not_declared", "Value not declared"),
+            Rejection::Unskippable { .. } => conflict("skip_refused", "Skip refused"),
+            Rejection::NameTaken { .. } => {
+                conflict("task_exists", "Task exists").with_subcode(Subcode::NameTaken)
+            }
+            Rejection::Start(rejection, _) => Self::of_start(rejection, &detail),
+            Rejection::TooFewMembers { .. } => unprocessable("rejected", "Request rejected"),
             Rejection::TooMany { .. } => unprocessable("limit_reached", "Limit reached"),
             Rejection::ChangeRefused { pointer, cause, .. } => {
                 Self::from((**cause).clone()).at_pointer(pointer)
@@ -125,27 +125,19 @@ impl From<Rejection> for Problem {
 }
 
 impl Problem {
-    fn of_extension(rejection: &RejectionExtension, detail: &str) -> Self {
-        let unprocessable = |code, title| Self::new(StatusCode::UNPROCESSABLE_ENTITY, code, title, detail);
+    fn of_workflow(rejection: &WorkflowRejection, detail: &str) -> Self {
+        let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, detail);
         match rejection {
-            RejectionExtension::MemoryFull(..) => unprocessable("quota_reached", "Memory limit reached"),
-            RejectionExtension::LostAccess(..) => Self::forbidden(detail),
-            RejectionExtension::NoSuchBulkOperation(_) => Self::not_found(detail),
-            RejectionExtension::Rerun(..) => {
-                Self::new(StatusCode::CONFLICT, "rerun_refused", "Rerun refused", detail)
+            WorkflowRejection::NoApproval => conflict("no_approval", "No approval"),
+            WorkflowRejection::OwnRequest => Self::forbidden(detail).with_subcode(Subcode::OwnRequest),
+            WorkflowRejection::StepRetry | WorkflowRejection::CalledRetry(..) => {
+                conflict("wrong_status", "Wrong status")
             }
-            RejectionExtension::LostValue(..) => {
-                Self::new(StatusCode::CONFLICT, "value_not_declared", "Value not declared", detail)
+            WorkflowRejection::NoSuchStep
+            | WorkflowRejection::CallCycle(..)
+            | WorkflowRejection::CallDepth(..) => {
+                Self::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid", "Invalid content", detail)
             }
-            RejectionExtension::Unskippable(..) => {
-                Self::new(StatusCode::CONFLICT, "skip_refused", "Skip refused", detail)
-            }
-            RejectionExtension::NameTaken(..) => {
-                Self::new(StatusCode::CONFLICT, "task_exists", "Task exists", detail)
-                    .with_subcode(Subcode::NameTaken)
-            }
-            RejectionExtension::Start(rejection, _) => Self::of_start(rejection, detail),
-            _ => unprocessable("rejected", "Request rejected"),
         }
     }
 
@@ -157,7 +149,6 @@ impl Problem {
                 Self { execution: Some(Box::new(*execution)), ..conflict("key_conflict", "Key conflict") }
             }
             StartRejection::RepeatedKey(_) => conflict("key_conflict", "Key conflict"),
-            _ => conflict("rejected", "Request rejected"),
         }
     }
 

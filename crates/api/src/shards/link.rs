@@ -76,7 +76,7 @@ impl HttpShardLink {
         authorities: Option<&Path>,
     ) -> Result<Self, ServeError> {
         // A crypto provider that is already installed works just as well.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        escapement_security::install_tls_provider();
         // A forwarded request keeps its `Host`, which HTTP/2 does not allow.
         let mut client = with_keepalive(Client::builder())
             .http1_only()

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::deadline::DeadlineEvent;
 use escapement_domain::event::{Event, RequeueCause};
+use escapement_domain::execution::binding::StartOptions;
 use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
@@ -106,7 +106,7 @@ impl Outcomes {
             Event::TaskScheduled { occurrence, scheduled_at, binding, .. }
             | Event::TaskSkipped { occurrence, scheduled_at, binding, .. } => {
                 // A delay is intended, and no wait.
-                let at = at.plus(BindingExtension::of(binding.as_deref()).delay.unwrap_or_default());
+                let at = at.plus(StartOptions::of(binding.as_deref()).delay.unwrap_or_default());
                 let reason = if let Event::TaskSkipped { reason, .. } = event { Some(reason) } else { None };
                 let runs = &mut self.tasks.entry(task).or_default().runs;
                 self.open.extend(reason.is_none().then_some((id, (runs.len(), Some(at)))));

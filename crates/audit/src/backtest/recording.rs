@@ -8,10 +8,9 @@ use escapement_domain::agent::AgentEvent;
 use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::command::{AttemptOutcome, Request};
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, PauseCause, PlacementEvent, RequeueCause};
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::{Binding, StartOptions};
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
-use escapement_domain::extension::{BindingExtension, EventExtension};
 use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
 use escapement_domain::record::Record;
 use escapement_domain::start::{NewJob, StartEvent, StartRequest};
@@ -206,7 +205,7 @@ impl Recording {
                 if !matches!(occurrence, Occurrence::Manual(_) | Occurrence::Timer { .. }) {
                     return;
                 }
-                let options = BindingExtension::of(binding.as_deref());
+                let options = StartOptions::of(binding.as_deref());
                 let mut job = NewJob::new(binding.as_ref().and_then(|binding| binding.parameters.clone()));
                 job.key.clone_from(&options.key);
                 job.delay = options.delay;
@@ -245,11 +244,11 @@ impl Recording {
             Event::Placement(PlacementEvent::BreakerClosed { target, execution: None }) => {
                 (None, Request::SetBreaker { target: target.clone(), open: false })
             }
-            Event::Extension(EventExtension::Start(event, _)) => {
+            Event::Start(event, _) => {
                 return self.take_start(event, record.header.at);
             }
             Event::TaskReopened { .. } => return self.omit("manual retries"),
-            Event::Extension(EventExtension::ExecutionRedefined(..)) => {
+            Event::ExecutionRedefined { .. } => {
                 return self.omit("new definitions for waiting jobs");
             }
             Event::TaskPriorityChanged { .. } => return self.omit("manual changes of priority"),

@@ -7,7 +7,6 @@ use escapement_actors::agent::USERS_FACT;
 use escapement_domain::agent::{AgentReport, is_node_host};
 use escapement_domain::change::{Saved, Subject};
 use escapement_domain::command::WorkerCapabilities;
-use escapement_domain::extension::RequirementExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
@@ -70,7 +69,7 @@ fn parts(definition: &Definition) -> Vec<Part> {
 
 /// The first part of some work that a worker does not allow.
 fn forbidden(work: &Requirement, offers: &WorkerCapabilities) -> Option<String> {
-    if let Requirement::Extension(RequirementExtension::Workspace(works, ..)) = work {
+    if let Requirement::Workspace { works, .. } = work {
         return works.iter().find_map(|work| forbidden(work, offers));
     }
     match work.work() {

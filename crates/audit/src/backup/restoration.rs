@@ -19,7 +19,6 @@ use escapement_actors::machine::Machine;
 use escapement_actors::persistence::Failure;
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, Files, History, Storage};
 use escapement_actors::projection::{Projections, Replayed, Until, fold};
-use escapement_boxed::boxed;
 use escapement_domain::activity::{Activity, ActivityKind};
 use escapement_domain::codec;
 use escapement_domain::event::Event;
@@ -119,47 +118,15 @@ pub struct RestoreExtras {
     pub artifacts: Option<Arc<dyn ArtifactStore>>,
 }
 
-/// Creates a directory from a backup: the read models in `storage`, the events in `files`, and a single-node
-/// group at `address`. `progress` is called periodically with the events copied and the total.
+/// Creates a directory from a backup: the read models, the events and a single-node group. `relocations` returns the
+/// steps that record which tenants have moved away since. `progress` is called periodically with the events copied and
+/// the total.
 ///
 /// Must be called in a context that can start actors.
 ///
 /// # Errors
 /// [`RestoreError`].
-#[boxed(?Send)]
 pub async fn restore(
-    backup: Backup,
-    options: &RestoreOptions,
-    foundation: Foundation,
-    storage: Arc<dyn Storage>,
-    files: Arc<dyn Files>,
-    address: &Address,
-    progress: &mut dyn FnMut(u64, u64),
-) -> Result<Restored, RestoreError> {
-    let target = RestoreTarget { foundation, storage, files, address };
-    restore_shard(backup, options, target, |_| Vec::new(), progress).await
-}
-
-/// As [`restore`], without the tenants that have moved away since. `relocations` returns the steps that record this
-/// in the restored state.
-///
-/// # Errors
-/// [`RestoreError`].
-pub async fn restore_shard(
-    backup: Backup,
-    options: &RestoreOptions,
-    target: RestoreTarget<'_>,
-    relocations: impl FnOnce(&Replica) -> Vec<ShardRequest>,
-    progress: &mut dyn FnMut(u64, u64),
-) -> Result<Restored, RestoreError> {
-    restore_with(backup, options, target, RestoreExtras::default(), relocations, progress).await
-}
-
-/// As [`restore_shard`], with a format and a store for artifacts.
-///
-/// # Errors
-/// [`RestoreError`].
-pub async fn restore_with(
     backup: Backup,
     options: &RestoreOptions,
     target: RestoreTarget<'_>,

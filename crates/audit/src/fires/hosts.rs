@@ -261,7 +261,7 @@ impl HostLedger {
     fn begin(&mut self, execution: ExecutionId, occurrence: Occurrence, binding: &Binding) {
         let Occurrence::Step { run, step, item, .. } = occurrence else { return };
         let Some(steps) = self.runs.get_mut(&run) else { return };
-        let host = item.zip(binding.host.clone().or_else(|| binding.extension.rollout_host.clone()));
+        let host = item.zip(binding.host.clone().or_else(|| binding.options.rollout_host.clone()));
         if let Some(((item, name), ledger)) = host.as_ref().zip(steps.get_mut(&step)) {
             ledger.is_confirmed = true;
             match ledger.pending(*item, name) {

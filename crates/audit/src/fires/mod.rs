@@ -17,7 +17,6 @@
 mod archived;
 mod classification;
 mod hosts;
-mod json;
 mod ledger;
 mod loans;
 mod period;
@@ -37,7 +36,6 @@ use escapement_domain::words::Words as _;
 
 pub use self::archived::{FiresOptions, TenantFires, archived_fires};
 pub use self::hosts::{HostException, HostLedger, HostOutcome, StepHosts};
-pub use self::json::{fire_json, totals_json};
 pub use self::ledger::{InitialTaskState, Ledger, ReconciliationError};
 pub use self::seed::Seed;
 pub use self::timers::{FireTimer, ReconciledTimers, TimerLedger, TimerReason};

@@ -10,8 +10,7 @@ use escapement_client::screen::{Screen, exact_time, note, pairs, short_time};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::zone::Zone;
 use escapement_domain::collecting::CollectTree as _;
-use escapement_responses::List;
-use escapement_responses::agents::{Agent, AgentExtension, JoinToken, NewJoinToken};
+use escapement_responses::agents::{Agent, JoinToken, NewJoinToken};
 use escapement_service::agents::input::WantedAgentLabels;
 use escapement_service::alerts::HostRule;
 use serde_json::json;
@@ -133,15 +132,10 @@ impl ManageCommand {
                 note(&format!("revoked join token {id}"));
                 Ok(())
             }
-            Self::List(options) => {
-                let response = client.execute(&options.request("agents")).await?;
-                let extensions: List<AgentExtension> = response.parse()?;
-                screen.list(&response, |agents, zone| table(agents, &extensions.items, zone))
-            }
+            Self::List(options) => screen.list(&client.execute(&options.request("agents")).await?, table),
             Self::Show(AgentName { name }) => {
                 let response = client.execute(&Request::get(["api", "agents", &name])).await?;
-                let extension = response.parse()?;
-                screen.response(&response, |agent, zone| details(agent, &extension, zone))?;
+                screen.response(&response, details)?;
                 super::host_work::show(&name, client, screen).await
             }
             Self::Drain(options) => options.agents.change(Some(&options), client, screen).await,
@@ -191,14 +185,14 @@ fn condition(agent: &Agent) -> String {
     Vec::from_iter([condition].into_iter().chain(agent.problems.keys().map(String::as_str))).join(", ")
 }
 
-fn details(agent: &Agent, extension: &AgentExtension, zone: Zone) -> String {
+fn details(agent: &Agent, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("name", &agent.name);
     sheet.line("condition", condition(agent));
-    if let Some(until) = &extension.drained_until {
+    if let Some(until) = &agent.drained_until {
         sheet.line("drained until", exact_time(until, zone));
     }
-    if let Some(reason) = &extension.drain_reason {
+    if let Some(reason) = &agent.drain_reason {
         sheet.line("reason", reason);
     }
     for (kind, detail) in &agent.problems {
@@ -218,7 +212,7 @@ fn details(agent: &Agent, extension: &AgentExtension, zone: Zone) -> String {
     sheet.line("images", agent.images.join(", "));
     sheet.line("HTTP calls", if agent.http { "allowed" } else { "not allowed" });
     sheet.line("slots", format!("{} of {} in use", agent.running, agent.slots));
-    for (name, value) in ["load", "free memory", "free disk"].into_iter().zip(resources(extension)) {
+    for (name, value) in ["load", "free memory", "free disk"].into_iter().zip(resources(agent)) {
         sheet.line(name, value.unwrap_or_default());
     }
     for attempt in &agent.attempts {
@@ -228,16 +222,12 @@ fn details(agent: &Agent, extension: &AgentExtension, zone: Zone) -> String {
 }
 
 /// The load, the free memory and the free disk space.
-fn resources(extension: &AgentExtension) -> [Option<String>; 3] {
+fn resources(agent: &Agent) -> [Option<String>; 3] {
     let size = |bytes: Option<u64>| bytes.map(HostRule::size);
-    [
-        extension.load.map(|load| format!("{load:.2}")),
-        size(extension.memory_free_bytes),
-        size(extension.disk_free_bytes),
-    ]
+    [agent.load.map(|load| format!("{load:.2}")), size(agent.memory_free_bytes), size(agent.disk_free_bytes)]
 }
 
-fn table(agents: &[Agent], extensions: &[AgentExtension], zone: Zone) -> String {
+fn table(agents: &[Agent], zone: Zone) -> String {
     if agents.is_empty() {
         return "no agents; create a join token with `escapement agent token`\n".into();
     }
@@ -251,8 +241,8 @@ fn table(agents: &[Agent], extensions: &[AgentExtension], zone: Zone) -> String 
                 Narrow::Hide("LOAD"),
                 Narrow::Hide("FREE DISK"),
             ]);
-    for (agent, extension) in agents.iter().zip(extensions) {
-        let [load, memory, disk] = resources(extension).map(|value| value.unwrap_or_else(|| "-".into()));
+    for agent in agents {
+        let [load, memory, disk] = resources(agent).map(|value| value.unwrap_or_else(|| "-".into()));
         table.row([
             agent.name.clone(),
             condition(agent),

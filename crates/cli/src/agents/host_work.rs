@@ -6,7 +6,6 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_domain::collecting::SharedSort as _;
 use escapement_responses::List;
-use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::Execution;
 
 use crate::executions::execution;
@@ -59,12 +58,8 @@ pub(super) async fn show(host: &str, client: &Client, screen: &mut Screen<'_>) -
 
     let response = client.execute(&request("executions", EXECUTIONS_READ_MAX)).await?;
     let history: List<Execution> = response.parse()?;
-    let extensions: List<ExecutionExtension> = response.parse()?;
     let latest = &history.items[..history.items.len().min(EXECUTIONS_SHOWN_MAX)];
-    screen.formatted(&format!(
-        "\nrecent history\n{}",
-        execution::table(latest, &extensions.items, screen.zone)
-    ))?;
+    screen.formatted(&format!("\nrecent history\n{}", execution::table(latest, screen.zone)))?;
     if history.next_cursor.is_some() || history.items.len() > latest.len() {
         screen.line(&format!("older: escapement execution list --host {host}"))?;
     }

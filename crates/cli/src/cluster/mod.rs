@@ -19,9 +19,8 @@ use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note, or_dash};
 use escapement_client::system::Stopwatch;
 use escapement_client::table::{Narrow, Table, fits};
-use escapement_responses::cluster::{Cluster, Disk, DiskExtension, Node};
+use escapement_responses::cluster::{Cluster, Disk, Node};
 use escapement_service::cluster::input::{NewNode, Successor};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::history_pace::HistoryPace;
@@ -147,8 +146,7 @@ impl ClusterCommand {
                 if screen.style.is_terse {
                     return screen.line(&json!({ "items": response.parse::<Value>()?["nodes"] }).to_string());
                 }
-                let extension = response.parse()?;
-                screen.response(&response, |cluster, _| status(cluster, &extension))
+                screen.response(&response, |cluster, _| status(cluster))
             }
             Self::AddNode(options) => options.run(client, screen).await,
             Self::SetAddress(node) => {
@@ -387,18 +385,7 @@ fn no_node_has_history(status: &Cluster) -> bool {
     status.nodes.iter().all(|node| node.history_complete == Some(false))
 }
 
-/// The fields of the status that [`Cluster`] lacks.
-#[derive(Default, Deserialize)]
-struct ClusterExtension {
-    nodes: Vec<NodeExtension>,
-}
-
-#[derive(Deserialize)]
-struct NodeExtension {
-    disk: Option<DiskExtension>,
-}
-
-fn status(status: &Cluster, extension: &ClusterExtension) -> String {
+fn status(status: &Cluster) -> String {
     let leader = match (Obstacle::of(status), status.leader) {
         // A leader without a majority cannot commit anything.
         (Some(obstacle), _) => obstacle.description(),
@@ -428,10 +415,10 @@ fn status(status: &Cluster, extension: &ClusterExtension) -> String {
         Narrow::Below("API"),
     ]);
     let mut workspaces = Vec::new();
-    for (position, node) in status.nodes.iter().enumerate() {
-        let later = extension.nodes.get(position).and_then(|node| node.disk).unwrap_or_default();
-        if later.workspaces >= Some(1 << 20) {
-            workspaces.push(format!("{} on node {}", mebibytes(later.workspaces), node.id));
+    for node in &status.nodes {
+        let bytes = node.disk.as_ref().and_then(|disk| disk.workspaces);
+        if bytes >= Some(1 << 20) {
+            workspaces.push(format!("{} on node {}", mebibytes(bytes), node.id));
         }
         let zone_data = match &node.zone_data_source {
             Some(source) => {
@@ -450,7 +437,7 @@ fn status(status: &Cluster, extension: &ClusterExtension) -> String {
             or_dash(&node.version),
             zone_data,
             or_dash(&node.clock_offset_ms.map(|offset| format!("{offset:+} ms"))),
-            mebibytes(node.disk.as_ref().map(|disk| used_bytes(disk, later))),
+            mebibytes(node.disk.as_ref().map(used_bytes)),
             mebibytes(node.disk.as_ref().and_then(|disk| disk.free)),
         ]);
     }
@@ -471,8 +458,8 @@ fn status(status: &Cluster, extension: &ClusterExtension) -> String {
     format!("{head}\n\n{table}{workspaces}{warnings}")
 }
 
-fn used_bytes(disk: &Disk, DiskExtension { workspaces, other }: DiskExtension) -> u64 {
-    let Disk { free: _, raft_log, snapshots, event_log, read_models, output } = disk;
+fn used_bytes(disk: &Disk) -> u64 {
+    let Disk { free: _, raft_log, snapshots, event_log, read_models, output, workspaces, other } = disk;
     raft_log + snapshots + event_log + read_models + output + workspaces.unwrap_or(0) + other.unwrap_or(0)
 }
 
@@ -519,12 +506,14 @@ NODE  ROLE      API             WORK      RUNNING  APPLIED  LAG  VERSION  ZONE D
 
 warning: they differ
 ";
-        let none = ClusterExtension::default();
-        assert_eq!(status(&cluster(), &none), expected);
-        assert!(status(&fixtures::cluster(json!({"nodes": []})), &none).starts_with("there is no leader"));
+        assert_eq!(status(&cluster()), expected);
+        assert!(status(&fixtures::cluster(json!({"nodes": []}))).starts_with("there is no leader"));
 
-        let disk = Some(DiskExtension { workspaces: Some(20 << 20), other: Some(8 << 20) });
-        let text = status(&cluster(), &ClusterExtension { nodes: vec![NodeExtension { disk }] });
+        let mut cluster = cluster();
+        let disk = cluster.nodes[0].disk.as_mut().expect("a disk");
+        disk.workspaces = Some(20 << 20);
+        disk.other = Some(8 << 20);
+        let text = status(&cluster);
         assert!(text.contains(" 60 MiB ") && text.contains("\nworkspaces take 20 MiB on node 1\n"), "{text}");
     }
 

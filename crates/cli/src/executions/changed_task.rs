@@ -9,7 +9,7 @@ use escapement_client::screen::note;
 use escapement_client::table::visible;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;
-use escapement_responses::workflows::run::{Run, RunExtension};
+use escapement_responses::workflows::run::Run;
 
 /// Reports the changed tasks of a run: its own, or those of its chain that did not succeed.
 pub(crate) async fn note_changes_of_run(id: &str, is_latest: bool, client: &Client) {
@@ -38,7 +38,7 @@ pub(crate) async fn note_change(execution: &str, is_latest: bool, client: &Clien
 /// Names a later run whose work the retry of a run may undo.
 pub(crate) async fn note_later_run(execution: &str, client: &Client) {
     let Some(run) = run_of(execution, client).await.ok().filter(|run| run.is_workflow) else { return };
-    let found = client.fetch::<RunExtension>(&Request::get(["api", "runs", &run.id])).await;
+    let found = client.fetch::<Run>(&Request::get(["api", "runs", &run.id])).await;
     if let Some(later) = found.ok().and_then(|run| run.later_run) {
         note(&format!("warning: {}", visible(&later)));
     }

@@ -6,10 +6,10 @@ use escapement_client::client::{Client, Request};
 use escapement_client::screen::note;
 use escapement_client::table::visible;
 use escapement_responses::executions::Execution;
-use escapement_responses::workflows::run::RunExtension;
+use escapement_responses::workflows::run::Run;
 
 /// The note for a run, if it needs one.
-pub(crate) fn clean_up_note(id: &str, run: &RunExtension) -> Option<String> {
+pub(crate) fn clean_up_note(id: &str, run: &Run) -> Option<String> {
     let step = visible(run.cleaned_up_by.as_ref()?);
     let from = visible(run.retry_from.as_ref()?);
     // With `=`, a name that begins with a dash is not taken for an option.
@@ -31,7 +31,7 @@ pub(crate) async fn note_clean_up(execution: &str, client: &Client) {
 
     let id = if retried.is_workflow { &retried.id } else { &retried.run_id };
     // The retry of a step is a retry from that step.
-    if let Ok(run) = client.fetch::<RunExtension>(&Request::get(["api", "runs", id])).await
+    if let Ok(run) = client.fetch::<Run>(&Request::get(["api", "runs", id])).await
         && run.retry_from != retried.step
         && let Some(text) = clean_up_note(id, &run)
     {

@@ -8,7 +8,6 @@ use escapement_client::table::{Narrow, Sheet, Table, shortened};
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
 use escapement_responses::List;
-use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Attempt, Execution};
 use escapement_responses::failure_groups::ExecutionCount;
 use escapement_service::limits::gate_input::ExecutionChange;
@@ -198,10 +197,9 @@ impl ExecutionCommand {
             Self::Logs(options) => options.run(client, screen).await,
             Self::Show(execution) => {
                 let response = client.execute(&Request::get(execution.path(&[], client).await?)).await?;
-                let extension: ExecutionExtension = response.parse()?;
-                screen.response(&response, |execution, zone| sheet(execution, &extension, zone))?;
+                screen.response(&response, sheet)?;
                 let shown: Execution = response.parse()?;
-                let has_failures = shown.error.is_some() || !extension.failed_steps.is_empty();
+                let has_failures = shown.error.is_some() || !shown.failed_steps.is_empty();
                 print_sections(&shown.id, has_failures, client, screen).await
             }
             Self::Cancel(options) => options.run(client, screen).await,
@@ -258,11 +256,11 @@ impl ListOptions {
         let mut cursor = self.cursor.clone();
         loop {
             let response = client.execute(&request.clone().query("cursor", cursor)).await?;
-            let extensions: List<ExecutionExtension> = response.parse()?;
-            if !extensions.items.is_empty() || extensions.next_cursor.is_none() {
-                return screen.list(&response, |executions, zone| table(executions, &extensions.items, zone));
+            let page: List<Execution> = response.parse()?;
+            if !page.items.is_empty() || page.next_cursor.is_none() {
+                return screen.list(&response, table);
             }
-            cursor = extensions.next_cursor;
+            cursor = page.next_cursor;
         }
     }
 }
@@ -284,13 +282,11 @@ impl DeadLettersOptions {
             .query("limit", Some(self.limit))
             .query("cursor", self.cursor.as_ref());
         let response = client.execute(&request).await?;
-        let extensions: List<ExecutionExtension> = response.parse()?;
-        screen.list(&response, |executions, zone| table(executions, &extensions.items, zone))
+        screen.list(&response, table)
     }
 }
 
-/// `extensions` are those of the executions, or none.
-pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension], zone: Zone) -> String {
+pub(crate) fn table(executions: &[Execution], zone: Zone) -> String {
     if executions.is_empty() {
         return "no executions\n".into();
     }
@@ -311,9 +307,8 @@ pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension],
     ];
     // The last step needs the column of titles.
     let mut table = Table::new(headers).narrowing(&narrowing[..narrowing.len() - usize::from(!has_titles)]);
-    for (index, execution) in executions.iter().enumerate() {
-        let summary = extensions.get(index).and_then(ExecutionExtension::step_summary);
-        let deleted_name = extensions.get(index).and_then(|it| it.deleted_task_name.as_deref());
+    for execution in executions {
+        let summary = execution.step_summary();
         // A step's `scheduled_at` is that of its run.
         let reached_at =
             execution.step.as_ref().and(execution.fired_at.as_ref().or(execution.finished_at.as_ref()));
@@ -321,7 +316,7 @@ pub(crate) fn table(executions: &[Execution], extensions: &[ExecutionExtension],
         let late = execution.start_delay_ms.or(execution.started_at.as_ref().and(execution.lateness_ms));
         let mut cells = vec![
             execution.id.clone(),
-            shortened(&label(execution, deleted_name)),
+            shortened(&label(execution)),
             execution.trigger.to_string(),
             execution.status.to_string(),
             short_time(reached_at.unwrap_or(&execution.scheduled_at), zone),
@@ -343,7 +338,8 @@ pub(crate) fn with_summary(status: &str, summary: Option<String>) -> String {
 }
 
 /// The task's name with the step or the run's number.
-pub(crate) fn label(execution: &Execution, deleted_name: Option<&str>) -> String {
+pub(crate) fn label(execution: &Execution) -> String {
+    let deleted_name = execution.deleted_task_name.as_deref();
     let task = deleted_name.unwrap_or(execution.task_label());
     let mark = if deleted_name.is_some() { " (deleted)" } else { "" };
     match (&execution.step, execution.number) {
@@ -357,17 +353,17 @@ pub(crate) fn label(execution: &Execution, deleted_name: Option<&str>) -> String
 pub(crate) const EXTRA_MEANING: &str = "it counts for no verdict, join, wait, watermark or incident";
 
 /// Adds a run's business date, and whether it is extra.
-pub(crate) fn add_role(sheet: &mut Sheet, extension: &ExecutionExtension) {
-    sheet.line("business date", or_empty(&extension.business_date));
-    if extension.extra {
+pub(crate) fn add_role(sheet: &mut Sheet, execution: &Execution) {
+    sheet.line("business date", or_empty(&execution.business_date));
+    if execution.extra {
         sheet.line("extra run", EXTRA_MEANING);
     }
 }
 
-fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> String {
+fn sheet(execution: &Execution, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     sheet.line("id", &execution.id);
-    let deleted_name = extension.deleted_task_name.as_ref().map(|name| format!("{name} (deleted)"));
+    let deleted_name = execution.deleted_task_name.as_ref().map(|name| format!("{name} (deleted)"));
     sheet.line("task", deleted_name.unwrap_or_else(|| or_empty(&execution.task_name)));
     sheet.line("task id", &execution.task_id);
     sheet.line("number", or_empty(&execution.number));
@@ -378,8 +374,8 @@ fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> S
     sheet.line("step", or_empty(&execution.step));
     sheet.line("matrix", raw_text(execution.matrix.as_deref()));
     sheet.line("host", or_empty(&execution.host));
-    sheet.line("rollout host", or_empty(&extension.rollout_host));
-    sheet.line("narrowed to", extension.narrowed_to.join(", "));
+    sheet.line("rollout host", or_empty(&execution.rollout_host));
+    sheet.line("narrowed to", execution.narrowed_to.join(", "));
     sheet.line("parameters", raw_text(execution.parameters.as_deref()));
     if execution.is_workflow {
         sheet.line("steps", format!("see `escapement run show {}`", execution.id));
@@ -387,15 +383,15 @@ fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> S
     sheet.line("task version", execution.task_version.to_string());
     sheet.line("tenant", &execution.tenant);
     sheet.line("trigger", execution.trigger.as_str());
-    add_role(&mut sheet, extension);
-    sheet.line("key", or_empty(&extension.key));
-    sheet.line("requested by", extension.requesters.join(", "));
-    sheet.line("override", or_empty(&extension.override_calendar));
-    sheet.line("status", with_summary(execution.status.as_str(), extension.step_summary()));
+    add_role(&mut sheet, execution);
+    sheet.line("key", or_empty(&execution.key));
+    sheet.line("requested by", execution.requesters.join(", "));
+    sheet.line("override", or_empty(&execution.override_calendar));
+    sheet.line("status", with_summary(execution.status.as_str(), execution.step_summary()));
     sheet.line("scheduled", exact_time(&execution.scheduled_at, zone));
     sheet.line("fired", exact_time(&execution.fired_at, zone));
-    if extension.delayed_until.is_some() {
-        sheet.line("delayed until", exact_time(&extension.delayed_until, zone));
+    if execution.delayed_until.is_some() {
+        sheet.line("delayed until", exact_time(&execution.delayed_until, zone));
     }
     sheet.line("started", exact_time(&execution.started_at, zone));
     sheet.line("finished", exact_time(&execution.finished_at, zone));
@@ -410,9 +406,9 @@ fn sheet(execution: &Execution, extension: &ExecutionExtension, zone: Zone) -> S
         sheet.line("leader's clock", format!("{ahead} ms ahead of most nodes' clocks"));
     }
     sheet.line("attempt", execution.attempt.to_string());
-    let members = extension.members.iter().map(|(pool, member)| format!("{pool}={member}"));
+    let members = execution.members.iter().map(|(pool, member)| format!("{pool}={member}"));
     sheet.line("members", Vec::from_iter(members).join(", "));
-    if let Some((seconds, bytes)) = extension.running_cpu_seconds.zip(extension.running_memory_bytes) {
+    if let Some((seconds, bytes)) = execution.running_cpu_seconds.zip(execution.running_memory_bytes) {
         sheet.line(
             "uses",
             format!("{seconds:.1} s of CPU time so far, and {} MiB of memory", bytes.div_ceil(1 << 20)),
@@ -488,12 +484,12 @@ mod tests {
 ID  TASK  TRIGGER   STATUS  SCHEDULED (UTC)      LATE MS  ATTEMPT  REASON
 e1  t1    schedule  failed  2026-03-01 00:00:00       10        2  HTTP 500
 ";
-        assert_eq!(table(&[execution()], &[], Zone(Tz::UTC)), expected);
+        assert_eq!(table(&[execution()], Zone(Tz::UTC)), expected);
     }
 
     #[test]
     fn a_sheet_ends_with_the_attempts() {
-        let sheet = sheet(&execution(), &ExecutionExtension::default(), Zone(Tz::UTC));
+        let sheet = sheet(&execution(), Zone(Tz::UTC));
         assert!(sheet.contains("late by         4 ms\n"), "{sheet}");
         assert!(
             sheet.contains("\n\nATTEMPT  WORKER  STARTED (UTC)        FINISHED             OUTCOME  CPU S  PEAK MIB  ERROR\n"),

@@ -9,7 +9,6 @@ use escapement_client::screen::note;
 use escapement_client::table::visible;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_responses::List;
-use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;
 use escapement_responses::schedules::explanation::Explanation;
@@ -87,15 +86,13 @@ pub(crate) async fn recent_executions(task: TaskId, client: &Client) -> Result<V
 
 /// Says on standard error which run a task's name has selected.
 pub(crate) async fn name_latest(id: ExecutionId, client: &Client) -> Result<(), Failure> {
-    let response = client.execute(&Request::get(["api", "executions", &id.to_string()])).await?;
-    let run: Execution = response.parse()?;
-    let extension: ExecutionExtension = response.parse()?;
+    let run: Execution = client.fetch(&Request::get(["api", "executions", &id.to_string()])).await?;
 
-    let date = match extension.business_date {
+    let date = match &run.business_date {
         Some(date) => format!("for {date}"),
         None => format!("scheduled at {}", run.scheduled_at),
     };
-    let extra = if extension.extra { " (extra)" } else { "" };
+    let extra = if run.extra { " (extra)" } else { "" };
     note(&visible(&format!("the latest run is {}, {date}{extra}", run.run_label())));
     Ok(())
 }

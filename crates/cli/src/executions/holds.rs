@@ -4,7 +4,6 @@ use escapement_client::client::{Client, Request};
 use escapement_client::response::ApiResponse;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::Execution;
 use serde_json::Value;
 
@@ -14,8 +13,7 @@ const EXPLAINED_MAX: usize = 100;
 /// Says why a start will not run soon. Ordinary queueing gets no note, so that scripts stay quiet.
 pub(crate) fn note_obstacle(response: &ApiResponse) {
     let Ok(started) = response.parse::<Execution>() else { return };
-    let warnings = response.parse::<ExecutionExtension>().unwrap_or_default().warnings;
-    for warning in &warnings {
+    for warning in &started.warnings {
         note(&visible(&format!("warning: {}: {warning}", started.run_label())));
     }
 

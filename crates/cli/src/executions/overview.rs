@@ -14,13 +14,13 @@ use escapement_client::terminal::escaped;
 use escapement_client::zone::Zone;
 use escapement_responses::List;
 use escapement_responses::cluster::Cluster;
-use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Counts, Execution};
 use escapement_responses::limits::memory::MemoryStatus;
 use escapement_responses::received::Notification;
 use escapement_responses::tasks::task::UpcomingFire;
 use serde_json::{Value, json};
 
+use super::execution::label;
 use super::problems::Health;
 use crate::limits::memory;
 use crate::notifications::notification_view::{FailingDestination, failing_destinations};
@@ -118,8 +118,9 @@ impl Overview {
     /// The executions that `-o name` lists.
     fn names(&self) -> Value {
         let executions = self.running.iter().chain(&self.failed);
-        let named =
-            executions.map(|it| json!({ "id": it.id, "name": it.task_name.as_deref().or(deleted_name(it)) }));
+        let named = executions.map(
+            |it| json!({ "id": it.id, "name": it.task_name.as_ref().or(it.deleted_task_name.as_ref()) }),
+        );
         json!({ "items": named.collect::<Vec<_>>() })
     }
 
@@ -232,19 +233,7 @@ fn latest_skips(skips: Vec<WithJson<Execution>>) -> Vec<WithJson<Execution>> {
 fn partial_successes(successes: Vec<WithJson<Execution>>) -> Vec<WithJson<Execution>> {
     let mut tasks = BTreeSet::new();
     let latest = successes.into_iter().filter(|run| tasks.insert(run.task_id.clone()));
-    latest.filter(|run| step_summary(run).is_some()).take(ROWS as usize).collect()
-}
-
-fn deleted_name(execution: &WithJson<Execution>) -> Option<&str> {
-    execution.json["deleted_task_name"].as_str()
-}
-
-fn label(execution: &WithJson<Execution>) -> String {
-    super::execution::label(execution, deleted_name(execution))
-}
-
-fn step_summary(run: &WithJson<Execution>) -> Option<String> {
-    serde_json::from_str::<ExecutionExtension>(&run.json.to_string()).ok()?.step_summary()
+    latest.filter(|run| run.step_summary().is_some()).take(ROWS as usize).collect()
 }
 
 fn summary_line(cluster: &Cluster, counts: &Counts) -> String {
@@ -285,7 +274,7 @@ fn table(
             shortened(&label(execution)),
             short_time(time(execution).as_ref().unwrap_or(&execution.scheduled_at), zone),
             execution.id.clone(),
-            shortened(step_summary(execution).as_deref().or(why).unwrap_or_default()),
+            shortened(execution.step_summary().as_deref().or(why).unwrap_or_default()),
         ]);
     }
     format!("{title}\n{table}")

@@ -6,7 +6,8 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, or_empty, short_time};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::zone::Zone;
-use escapement_responses::limits::gate::{Breaker, Queue};
+use escapement_responses::limits::gate::Breaker;
+use escapement_responses::limits::queue::Queue;
 use serde_json::json;
 
 use crate::arguments::listing::ListOptions;

@@ -9,8 +9,7 @@ use escapement_client::zone::Zone;
 use escapement_documents::tasks::parse_rate;
 use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::rate::Rate;
-use escapement_responses::limits::gate::{Holder, Limit, Pool, PoolExtension};
-use escapement_service::limits::gate_input::PoolCapacity;
+use escapement_responses::limits::gate::{Holder, Limit, Pool, PoolCapacity};
 use serde_json::json;
 
 use crate::arguments::listing::ListOptions;
@@ -131,15 +130,16 @@ impl PoolCommand {
                 }
                 let request = Request::put(pool.path()).with_fresh_key()?.json(&body)?;
                 screen.response(&client.execute(&request).await?, |pool: &Pool, _| {
-                    let Pool { name, capacity: PoolCapacity { capacity }, held, .. } = pool;
+                    let Pool { name, capacity: PoolCapacity { capacity, .. }, held, .. } = pool;
                     format!("pool {name} has a capacity of {capacity}, of which {held} is held\n")
                 })
             }
             Self::List(options) => screen.list(&client.execute(&options.request("pools")).await?, pools),
             Self::Show(pool) => {
                 let response = client.execute(&Request::get(pool.path())).await?;
-                let extension = response.parse()?;
-                screen.response(&response, |pool, zone| pool_sheet(pool, zone) + &members(&extension))
+                screen.response(&response, |pool: &Pool, zone| {
+                    pool_sheet(pool, zone) + &members(&pool.capacity)
+                })
             }
             Self::Delete(pool) => {
                 client.execute(&Request::delete(pool.path()).with_fresh_key()?).await?;
@@ -250,13 +250,13 @@ async fn lowered_capacity(pool: &PoolName, client: &Client) -> Result<Option<usi
         Err(Failure::Refused(problem)) if problem.status == 404 => return Ok(None),
         response => response?,
     };
-    let capacity = response.parse::<Pool>()?.capacity.capacity as usize;
-    let members = response.parse::<PoolExtension>()?.members.len();
-    Ok((capacity < members.max(1)).then_some(capacity))
+    let pool = response.parse::<Pool>()?.capacity;
+    let capacity = pool.capacity as usize;
+    Ok((capacity < pool.members.len().max(1)).then_some(capacity))
 }
 
 /// A table of a pool's members after an empty line, or nothing if it has none.
-fn members(PoolExtension { members, members_held }: &PoolExtension) -> String {
+fn members(PoolCapacity { members, members_held, .. }: &PoolCapacity) -> String {
     let mut table = Table::new(["MEMBER", "HELD BY"]);
     for name in members.iter().chain(members_held.keys().filter(|name| !members.contains(name))) {
         table.row([name.clone(), members_held.get(name).cloned().unwrap_or_else(|| "-".into())]);

@@ -176,7 +176,7 @@ impl NotificationName {
     /// If an incident or a message was not found, points to the subcommand that lists them.
     fn advise(&self, failure: Failure) -> Failure {
         let Failure::Refused(problem) = &failure else { return failure };
-        let subcommand = match problem.subcode() {
+        let subcommand = match problem.subcode {
             Some(Subcode::NoSuchIncident) => "show",
             Some(Subcode::NoSuchMessage) => "undelivered",
             _ => return failure,

@@ -8,7 +8,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note, or_dash, or_empty, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, visible};
 use escapement_client::zone::Zone;
-use escapement_responses::holds::{CalendarState, CalendarWithState};
+use escapement_responses::holds::CalendarState;
 use escapement_responses::received::Calendar;
 
 use crate::arguments::document::read_json;
@@ -85,7 +85,7 @@ impl CalendarCommand {
                 let body = read_json(&file, "run `put` once for each, with its own name")?;
                 let response =
                     client.execute(&Request::put(calendar.path()).with_fresh_key()?.body(body)).await?;
-                for warning in response.parse::<CalendarWithState<Calendar>>()?.warnings {
+                for warning in response.parse::<Calendar>()?.warnings {
                     note(&format!("warning: {}", visible(&warning)));
                 }
                 screen.response(&response, put)
@@ -106,10 +106,13 @@ impl CalendarCommand {
     }
 }
 
-fn put(CalendarWithState { calendar, state, .. }: &CalendarWithState<Calendar>, zone: Zone) -> String {
+fn put(calendar: &Calendar, zone: Zone) -> String {
     let Calendar { name, version, .. } = calendar;
-    let state =
-        state.as_ref().map(|state| format!("; enforced, {}", state_text(state, zone))).unwrap_or_default();
+    let state = calendar
+        .state
+        .as_ref()
+        .map(|state| format!("; enforced, {}", state_text(state, zone)))
+        .unwrap_or_default();
     format!("calendar {name}, version {version}, {}{state}\n", used_by(calendar))
 }
 
@@ -129,15 +132,15 @@ fn used_by(calendar: &Calendar) -> String {
     }
 }
 
-fn table(calendars: &[CalendarWithState<Calendar>], zone: Zone) -> String {
+fn table(calendars: &[Calendar], zone: Zone) -> String {
     if calendars.is_empty() {
         return "no calendars; create one with `escapement calendar put NAME -f calendar.json`\n".into();
     }
     let changed = format!("CHANGED ({})", zone.name());
     let mut table = Table::new(["NAME", "MODE", "TIMEZONE", ">DAYS", ">WINDOWS", ">TASKS", &changed])
         .narrowing(&[Narrow::Hide("CHANGED")]);
-    for CalendarWithState { calendar, state, .. } in calendars {
-        let state = state.as_ref().map(|state| format!(", enforced ({})", state_word(state)));
+    for calendar in calendars {
+        let state = calendar.state.as_ref().map(|state| format!(", enforced ({})", state_word(state)));
         table.row([
             calendar.name.clone(),
             calendar.definition.mode.clone() + &state.unwrap_or_default(),
@@ -151,13 +154,13 @@ fn table(calendars: &[CalendarWithState<Calendar>], zone: Zone) -> String {
     table.to_string()
 }
 
-fn sheet(CalendarWithState { calendar, state, .. }: &CalendarWithState<Calendar>, zone: Zone) -> String {
+fn sheet(calendar: &Calendar, zone: Zone) -> String {
     let mut sheet = Sheet::default();
     let definition = &calendar.definition;
     sheet.line("name", &calendar.name);
     sheet.line("description", &definition.description);
     sheet.line("mode", &definition.mode);
-    sheet.line("enforced", or_empty(&state.as_ref().map(|state| state_text(state, zone))));
+    sheet.line("enforced", or_empty(&calendar.state.as_ref().map(|state| state_text(state, zone))));
     sheet.line("timezone", or_empty(&definition.timezone));
     for (name, entries) in [("days", &definition.days), ("windows", &definition.windows)] {
         for (index, entry) in entries.iter().enumerate() {
@@ -180,7 +183,7 @@ mod tests {
 
     const UTC: Zone = Zone(Tz::UTC);
 
-    fn calendar() -> CalendarWithState<Calendar> {
+    fn calendar() -> Calendar {
         read(
             json!({ "name": "de-holidays", "description": "", "mode": "exclude", "timezone": "Europe/Berlin",
                 "days": ["2026-12-25", "12-31/01-01"], "windows": ["22:00-04:00"], "version": 2,

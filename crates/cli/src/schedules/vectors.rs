@@ -3,7 +3,6 @@
 //! Invariant: every non-blank line counts once, as passed or failed. An unparsable line fails.
 
 use std::fs;
-use std::io::BufRead;
 use std::path::Path;
 
 use escapement_client::connection::Output;
@@ -15,6 +14,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::Schedule;
 use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
 use escapement_domain::timestamp::Timestamp;
+use escapement_formats::text::{decode_lossy, trim_bom};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -39,13 +39,14 @@ struct Tally {
 /// Checks a file, prints the differences, and fails if there are any.
 pub(crate) fn check(file: &Path, screen: &mut Screen<'_>) -> Result<(), Failure> {
     let bytes = fs::read(file).map_err(|error| Failure::file("read", file, &error))?;
+    let text = decode_lossy(&bytes);
     // JSON output has a verdict for each line, whatever the file contains.
-    if screen.output == Output::Table && is_something_else(&String::from_utf8_lossy(&bytes)) {
+    if screen.output == Output::Table && is_something_else(&text) {
         let cause = format!("{} holds no test vectors, which are JSON objects, one a line", file.display());
         let advice = format!("if it is a crontab, `escapement import crontab {}` checks it", file.display());
         return Err(Failure::stopped(cause).advise(advice));
     }
-    let tally = check_lines(&bytes[..], file, screen)?;
+    let tally = check_lines(&text, screen)?;
     match screen.output {
         Output::Json => {
             screen.line(&json!({ "passed": tally.passed, "failed": tally.failed }).to_string())?
@@ -60,16 +61,14 @@ pub(crate) fn check(file: &Path, screen: &mut Screen<'_>) -> Result<(), Failure>
 
 /// Whether the text is not empty and no line starts like a JSON object.
 fn is_something_else(text: &str) -> bool {
-    let text = text.trim_start_matches('\u{feff}').trim();
-    !text.is_empty() && !text.lines().any(|line| line.trim_start().starts_with('{'))
+    !text.trim().is_empty() && !text.lines().any(|line| line.trim_start().starts_with('{'))
 }
 
-fn check_lines(lines: impl BufRead, file: &Path, screen: &mut Screen<'_>) -> Result<Tally, Failure> {
+fn check_lines(text: &str, screen: &mut Screen<'_>) -> Result<Tally, Failure> {
     let mut tally = Tally::default();
-    for (index, line) in lines.split(b'\n').enumerate() {
-        let line = line.map_err(|error| Failure::file("read", file, &error))?;
-        let line = String::from_utf8_lossy(&line);
-        let line = line.trim_start_matches('\u{feff}').trim();
+    for (index, line) in text.lines().enumerate() {
+        // Files that were concatenated have a mark each.
+        let line = trim_bom(line).trim();
         if line.is_empty() {
             continue;
         }
@@ -140,7 +139,7 @@ mod tests {
     fn run(lines: &str, output: Output) -> (Tally, String) {
         let mut out = Vec::new();
         let mut screen = Screen { out: &mut out, output, zone: Zone(Tz::UTC), style: Default::default() };
-        let tally = check_lines(lines.as_bytes(), Path::new("vectors"), &mut screen).expect("read");
+        let tally = check_lines(lines, &mut screen).expect("read");
         (tally, String::from_utf8(out).expect("a text"))
     }
 

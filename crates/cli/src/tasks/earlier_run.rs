@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_client::client::{Client, Request};
+use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
@@ -12,7 +12,6 @@ use escapement_domain::braces;
 use escapement_domain::json::Json;
 use escapement_domain::task::parameter_kinds::MASK;
 use escapement_domain::task::parameters::PREVIOUS_RESULT;
-use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, TriggeredBy};
 use serde_json::Value;
 
@@ -65,13 +64,12 @@ fn reuse_of(schema: &Value, value: &Json, has_cause: bool) -> Reuse {
 impl EarlierRun {
     pub(super) async fn find(named: &ExecutionRef, client: &Client) -> Result<Self, Failure> {
         let run = run_of(&named.find_and_name(client).await?.to_string(), client).await?;
-        let options: ExecutionExtension = client.fetch(&Request::get(["api", "executions", &run.id])).await?;
         let task = ResolvedTask(run.task_id.parse().map_err(Failure::stopped)?);
 
         let used = version(client, task, Some(run.task_version)).await.ok();
         let declared =
             used.and_then(|mut it| serde_json::from_value(it.definition["parameters"].take()).ok());
-        Ok(Self { task, hosts: options.narrowed_to, run, declared })
+        Ok(Self { task, hosts: run.narrowed_to.clone(), run, declared })
     }
 
     /// Its values for the parameters that the task declares now, other than those in `given`.

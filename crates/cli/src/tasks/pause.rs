@@ -6,7 +6,6 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, short_time};
 use escapement_client::zone::Zone;
 use escapement_domain::timestamp::Timestamp;
-use escapement_responses::holds::TaskWithHold;
 use escapement_responses::received::Task;
 use serde_json::json;
 
@@ -51,12 +50,12 @@ impl PauseOptions {
 }
 
 /// The confirmation of a pause.
-pub(crate) fn paused(paused: &TaskWithHold<Task>, zone: Zone) -> String {
+pub(crate) fn paused(paused: &Task, zone: Zone) -> String {
     let hint = if paused.is_held() { "" } else { "; --hold keeps those that have not started from running" };
     let effect = paused.pause_effect.and_then(|effect| effect.sentence(paused.is_held()));
-    let warnings = paused.task.warnings.iter().map(|warning| format!("warning: {warning}\n"));
+    let warnings = paused.warnings.iter().map(|warning| format!("warning: {warning}\n"));
 
-    let mut text = headline(&paused.task, zone);
+    let mut text = headline(paused, zone);
     text.extend(effect.map(|effect| format!("{effect}{hint}\n")).into_iter().chain(warnings));
     text
 }

@@ -100,7 +100,7 @@ async fn create(
         }
     });
     let response = response.map_err(|failure| match &failure {
-        Failure::Refused(problem) if problem.subcode() == Some(Subcode::NameTaken) => {
+        Failure::Refused(problem) if problem.subcode == Some(Subcode::NameTaken) => {
             failure.advise_on_conflict("to replace that task's definition, add --replace")
         }
         _ => failure,

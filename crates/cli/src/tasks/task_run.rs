@@ -18,7 +18,6 @@ use escapement_domain::json::Json;
 use escapement_domain::task::parameters::PREVIOUS_RESULT;
 use escapement_domain::timestamp::Span;
 use escapement_formats::duration;
-use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::{Task, TaskFields};
 use serde_json::Value;
@@ -326,10 +325,9 @@ async fn print_outcome(
     screen: &mut Screen<'_>,
 ) -> Result<(), Failure> {
     let execution: Execution = response.parse()?;
-    let extension: ExecutionExtension = response.parse()?;
-    screen.response(response, |execution: &Execution, _| outcome(execution, &extension))?;
+    screen.response(response, |execution: &Execution, _| outcome(execution))?;
 
-    let has_failures = execution.status != Status::Succeeded || !extension.failed_steps.is_empty();
+    let has_failures = execution.status != Status::Succeeded || !execution.failed_steps.is_empty();
     if screen.output == Output::Table && has_ended(&execution) && has_failures {
         screen.text(&causes_of(&execution.id, 10, 8, client).await)?;
     }
@@ -371,19 +369,16 @@ async fn await_end(
 
 /// Says that a start has returned an existing job, to which hosts it is narrowed, and until when its job is delayed.
 fn note_options(started: &ApiResponse, screen: &Screen<'_>) -> Result<(), Failure> {
-    let job = visible(&started.parse::<Execution>()?.run_label()).to_string();
-    let options: ExecutionExtension = started.parse()?;
-    if options.joined == Some(true) {
+    let run: Execution = started.parse()?;
+    let job = visible(&run.run_label());
+    if run.joined == Some(true) {
         note(&format!("joined {job}, which already waits with this key; it keeps its delay and priority"));
     }
-    if !options.narrowed_to.is_empty() {
-        note(&format!(
-            "{job} is narrowed to {}",
-            visible(&host_names(&options.narrowed_to, NAMES_IN_LINE_MAX))
-        ));
+    if !run.narrowed_to.is_empty() {
+        note(&format!("{job} is narrowed to {}", visible(&host_names(&run.narrowed_to, NAMES_IN_LINE_MAX))));
     }
-    if options.delayed_until.is_some() {
-        note(&format!("{job} is delayed until {}", exact_time(&options.delayed_until, screen.zone)));
+    if run.delayed_until.is_some() {
+        note(&format!("{job} is delayed until {}", exact_time(&run.delayed_until, screen.zone)));
     }
     Ok(())
 }
@@ -391,10 +386,9 @@ fn note_options(started: &ApiResponse, screen: &Screen<'_>) -> Result<(), Failur
 /// Says that a run is extra, and what that means if its task has work that it could be taken for.
 pub(crate) async fn note_role(started: &ApiResponse, has_date: bool, client: &Client) -> Result<(), Failure> {
     let run: Execution = started.parse()?;
-    let role: ExecutionExtension = started.parse()?;
     let job = visible(&run.run_label());
-    let date = role.business_date.map(|date| format!(" for {date}")).unwrap_or_default();
-    if !role.extra {
+    let date = run.business_date.as_ref().map(|date| format!(" for {date}")).unwrap_or_default();
+    if !run.extra {
         if has_date && !date.is_empty() {
             note(&format!("{job} is the regular run{date}"));
         }
@@ -439,10 +433,10 @@ pub(crate) fn is_transient(failure: &Failure) -> bool {
     }
 }
 
-fn outcome(execution: &Execution, extension: &ExecutionExtension) -> String {
+fn outcome(execution: &Execution) -> String {
     let why = execution.error.as_ref().or(execution.reason.as_ref());
     let why = why.filter(|_| execution.status != Status::Succeeded).map(|why| format!(": {}", visible(why)));
     let (id, task) = (&execution.id, visible(execution.task_label()));
-    let status = with_summary(execution.status.as_str(), extension.step_summary());
+    let status = with_summary(execution.status.as_str(), execution.step_summary());
     format!("execution {id} ({task}): {}{}\n", visible(&status), why.unwrap_or_default())
 }

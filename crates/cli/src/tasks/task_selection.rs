@@ -12,7 +12,6 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
-use escapement_responses::holds::TaskWithHold;
 use escapement_responses::received::Task;
 use escapement_responses::timers::Timer;
 use serde::Serialize;
@@ -140,8 +139,7 @@ impl TaskOperation {
 
     /// Whether one of the tasks with a label needs it. A task that is already paused keeps the terms of its pause,
     /// and a step of a chain would otherwise run twice.
-    fn applies_to(&self, listed: &TaskWithHold<Task>, labelled: &BTreeSet<String>) -> bool {
-        let task = &listed.task;
+    fn applies_to(&self, task: &Task, labelled: &BTreeSet<String>) -> bool {
         let trigger = &task.definition.trigger;
         let listed_after = trigger.schedules.iter().find(|part| !part.tasks.is_empty());
         let predecessors = &listed_after.unwrap_or(trigger).tasks;
@@ -149,7 +147,7 @@ impl TaskOperation {
             Self::Pause { holds, .. } => {
                 task.definition.state == "active" || *holds && task.definition.state == "paused"
             }
-            Self::Resume { .. } => task.definition.state == "paused" || listed.is_held(),
+            Self::Resume { .. } => task.definition.state == "paused" || task.is_held(),
             Self::Run => {
                 predecessors.is_empty() || !predecessors.iter().all(|id| labelled.contains(id.as_str()))
             }
@@ -220,12 +218,12 @@ pub(crate) async fn labelled_tasks(
     client: &Client,
 ) -> Result<Vec<Task>, Failure> {
     let request = Request::get(["api", "scheduled-tasks", ""]).query("label", Some(label));
-    let mut tasks: Vec<TaskWithHold<Task>> = client.fetch_all(&request).await?;
+    let mut tasks: Vec<Task> = client.fetch_all(&request).await?;
     let labelled = tasks.len();
     if labelled == 0 {
         return Err(Failure::stopped(format!("no task has the label `{}`", visible(label))));
     }
-    let ids = tasks.iter().map(|listed| listed.task.id.clone()).collect();
+    let ids = tasks.iter().map(|task| task.id.clone()).collect();
     tasks.retain(|task| operation.applies_to(task, &ids));
     if tasks.len() < labelled {
         let reason = match operation {
@@ -235,7 +233,7 @@ pub(crate) async fn labelled_tasks(
         };
         note(&format!("{reason}: {} of {labelled} tasks", labelled - tasks.len()));
     }
-    Ok(tasks.into_iter().map(|listed| listed.task).collect())
+    Ok(tasks)
 }
 
 /// Continues after a task that the node refuses, and fails at the end.

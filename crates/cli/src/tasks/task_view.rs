@@ -13,8 +13,7 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::monitor::QUEUE as PING_QUEUE;
 use escapement_domain::task::parameters::PREVIOUS_RESULT;
 use escapement_responses::OpenEnum;
-use escapement_responses::execution_extension::ExecutionExtension;
-use escapement_responses::holds::TaskWithHold;
+use escapement_responses::executions::Execution;
 use escapement_responses::monitors::Monitor;
 use escapement_responses::received::{Task, TriggerFields};
 use escapement_responses::tasks::task::TaskLoan;
@@ -88,17 +87,16 @@ pub(crate) async fn periodic_monitor(task_id: &str, client: &Client) -> Result<O
 }
 
 /// A task whose `state` includes its hold, the verdict that makes it unhealthy, and whether it cannot run. With a zone, it also gives the details.
-pub(crate) fn with_hold_in_state(shown: TaskWithHold<Task>, zone: Option<Zone>) -> Task {
-    let TaskWithHold { mut task, hold, verdict, cannot_run, .. } = shown;
-    task.definition.state.extend(hold.map(|hold| match (hold.calendar, zone) {
+pub(crate) fn with_hold_in_state(mut task: Task, zone: Option<Zone>) -> Task {
+    task.definition.state.extend(task.hold.take().map(|hold| match (hold.calendar, zone) {
         (None, _) => ", held".to_owned(),
         (Some(_), None) => ", frozen".to_owned(),
         (Some(name), Some(zone)) => {
             format!(", frozen by {name} until at least {}", short_time(&hold.until, zone))
         }
     }));
-    task.definition.state.extend(verdict.map(|verdict| format!(", unhealthy ({verdict})")));
-    if let Some(obstacle) = cannot_run {
+    task.definition.state.extend(task.verdict.take().map(|verdict| format!(", unhealthy ({verdict})")));
+    if let Some(obstacle) = task.cannot_run.take() {
         task.definition.state += ", cannot run";
         task.definition.state.extend(zone.map(|_| format!(": {obstacle}")));
         task.next_fire_at = None;
@@ -113,8 +111,7 @@ pub(crate) async fn add_step_summary(task: &mut Task, client: &Client) {
     let mut sources = task.definition.parameters.values().filter_map(|parameter| parameter["from"].as_str());
     let reads_previous = sources.any(|from| from.starts_with(PREVIOUS_RESULT));
     let Some(last) = task.last_execution.as_mut().filter(|_| is_workflow || reads_previous) else { return };
-    if let Ok(run) = client.fetch::<ExecutionExtension>(&Request::get(["api", "executions", &last.id])).await
-    {
+    if let Ok(run) = client.fetch::<Execution>(&Request::get(["api", "executions", &last.id])).await {
         last.status = OpenEnum::parse(&with_summary(last.status.as_str(), run.step_summary()));
     }
 }

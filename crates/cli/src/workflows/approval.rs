@@ -7,7 +7,6 @@ use clap::{Args, Subcommand};
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
-use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, exact_time, note, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::terminal::escaped;
@@ -20,8 +19,8 @@ use escapement_domain::record::Hash;
 use escapement_domain::template::as_text;
 use escapement_domain::test_history::RESULTS_PATH;
 use escapement_responses::List;
-use escapement_responses::execution_extension::ExecutionExtension;
-use escapement_responses::holds::TaskWithHold;
+use escapement_responses::executions::Execution;
+use escapement_responses::holds::TaskHold;
 use escapement_responses::received::Task;
 use escapement_responses::test_results::TestResults;
 use escapement_responses::workflows::approval::{Approval, ApprovalDecision};
@@ -220,7 +219,7 @@ impl ApprovalCommand {
                         let approval: Approval = response.parse()?;
                         let tests = test_summary(&approval, client).await;
                         let hosts = narrowed_hosts(&approval.run_id, client).await;
-                        note_hold(&response);
+                        note_hold(approval.hold.as_ref());
                         note_later_run(&approval.run_id, client).await;
                         return screen
                             .response(&response, |approval, zone| sheet(approval, &tests, &hosts, zone));
@@ -286,7 +285,7 @@ impl Decision {
         let response = client.execute(&request).await?;
         // A review has shown it already.
         if self.digest.is_some() {
-            note_hold(&response);
+            note_hold(response.parse::<ApprovalDecision>()?.hold.as_ref());
         }
         screen.response(&response, |decided: &ApprovalDecision, _| {
             let ApprovalDecision { decision, approver, audit_seq, .. } = decided;
@@ -310,7 +309,7 @@ impl Decision {
         let hosts = narrowed_hosts(&approval.run_id, client).await;
         let mut errors = io::stderr();
         writeln!(errors, "{}", escaped(&sheet(&approval, &tests, &hosts, zone)))?;
-        note_hold(&response);
+        note_hold(approval.hold.as_ref());
         note_later_run(&approval.run_id, client).await;
         if !self.yes && io::stdin().is_terminal() {
             note(&format!("type `yes` to {verb} it"));
@@ -363,8 +362,8 @@ fn given_values(decided: &ApprovalDecision) -> BTreeMap<String, &RawValue> {
 }
 
 /// Says that the run would not go on at once.
-fn note_hold(response: &ApiResponse) {
-    if let Some(hold) = response.parse::<TaskWithHold<Value>>().ok().and_then(|it| it.hold) {
+fn note_hold(hold: Option<&TaskHold>) {
+    if let Some(hold) = hold {
         note(&format!("warning: {}", visible(&hold.approval_note())));
     }
 }
@@ -472,7 +471,7 @@ fn decision_sheet(decided: &ApprovalDecision, execution: &Json, hosts: &str, zon
 
 /// The hosts to which a run was narrowed; empty if it was not.
 async fn narrowed_hosts(run: &str, client: &Client) -> String {
-    match client.fetch::<ExecutionExtension>(&Request::get(["api", "executions", run])).await {
+    match client.fetch::<Execution>(&Request::get(["api", "executions", run])).await {
         Ok(run) => run.narrowed_to.join(", "),
         Err(failure) => format!("unknown: {failure}"),
     }

@@ -1,7 +1,7 @@
 //! The grid of hosts by steps in `run show`.
 
 use escapement_client::table::{Narrow, Table, visible};
-use escapement_responses::workflows::run::{HostGridRow, RunExtension};
+use escapement_responses::workflows::run::{HostGridRow, Run};
 
 /// With more hosts than this, those with the same statuses share a row.
 const ROWS_MAX: usize = 50;
@@ -16,7 +16,7 @@ pub(crate) fn host_names(names: &[String], shown_max: usize) -> String {
     }
 }
 
-pub(super) fn host_grid(id: &str, run: &RunExtension) -> String {
+pub(super) fn host_grid(id: &str, run: &Run) -> String {
     let steps: Vec<String> = run.host_steps.iter().map(|step| visible(step)).collect();
     // No step's name has a space, so none is taken for the last column.
     let headers = ["HOST"].into_iter().chain(steps.iter().map(String::as_str)).chain(["DETAIL "]);

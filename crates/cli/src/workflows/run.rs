@@ -14,9 +14,8 @@ use escapement_client::zone::Zone;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::json::Json;
 use escapement_domain::workflow::Workspace;
-use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::Execution;
-use escapement_responses::workflows::run::{Run, RunExtension, Step};
+use escapement_responses::workflows::run::{Run, Step};
 use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};
 use escapement_service::workflows::step_summary::StepSummary;
 use serde_json::Value;
@@ -226,10 +225,7 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
     }
     let mut run: Run = response.parse()?;
     name_deleted_tasks(&mut run.steps, client).await;
-    let extension: RunExtension = response.parse()?;
-    let own = client.execute(&Request::get(["api", "executions", id])).await.ok();
-    let first: Option<Execution> = own.as_ref().and_then(|own| own.parse().ok());
-    let options: ExecutionExtension = own.and_then(|own| own.parse().ok()).unwrap_or_default();
+    let first = client.fetch::<Execution>(&Request::get(["api", "executions", id])).await.ok();
 
     let mut others = String::new();
     for step in run.steps.iter().filter(|step| step.name.is_none() && step.error.is_some()) {
@@ -242,13 +238,13 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
 
     let defined = defined_steps(first.as_ref(), client).await.unwrap_or_default();
     name_what_is_awaited(&mut run.steps, &defined, client).await;
-    let mut advice = clean_up_note(id, &extension).map(|note| format!("\n{note}\n")).unwrap_or_default();
-    for note in extension.later_run.iter().chain(first.as_ref().and_then(lasting_wait)) {
+    let mut advice = clean_up_note(id, &run).map(|note| format!("\n{note}\n")).unwrap_or_default();
+    for note in run.later_run.iter().chain(first.as_ref().and_then(lasting_wait)) {
         advice += &format!("\nnote: {}\n", visible(note));
     }
     let set_up = set_up_of(&run, client).await;
-    let sheet = sheet(&run, first.as_ref(), set_up.as_ref(), &options, screen.zone);
-    let tables = tables(&run, &extension, &defined, screen.zone);
+    let sheet = sheet(&run, first.as_ref(), set_up.as_ref(), screen.zone);
+    let tables = tables(&run, &defined, screen.zone);
     let tests = tests_section(id, client).await;
     screen.formatted(&format!("{sheet}{causes}{tests}{tables}{advice}"))
 }
@@ -257,9 +253,9 @@ async fn show(id: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), 
 async fn name_deleted_tasks(steps: &mut [Step], client: &Client) {
     for step in steps.iter_mut().filter(|step| step.name.is_none() && step.task_name.is_none()) {
         let Some(id) = step.execution_id.as_deref() else { continue };
-        let response = client.execute(&Request::get(["api", "executions", id])).await;
-        let found: ExecutionExtension = response.and_then(|it| it.parse()).unwrap_or_default();
-        step.task_name = found.deleted_task_name.map(|name| format!("{name} (deleted)"));
+        let found = client.fetch::<Execution>(&Request::get(["api", "executions", id])).await;
+        step.task_name =
+            found.ok().and_then(|it| it.deleted_task_name).map(|name| format!("{name} (deleted)"));
     }
 }
 
@@ -320,29 +316,27 @@ async fn set_up_of(run: &Run, client: &Client) -> Option<Execution> {
     client.fetch(&Request::get(["api", "executions", step.execution_id.as_ref()?])).await.ok()
 }
 
-fn sheet(
-    run: &Run,
-    first: Option<&Execution>,
-    set_up: Option<&Execution>,
-    options: &ExecutionExtension,
-    zone: Zone,
-) -> Sheet {
+fn sheet(run: &Run, first: Option<&Execution>, set_up: Option<&Execution>, zone: Zone) -> Sheet {
     let mut sheet = Sheet::default();
     if let Some(first) = first {
-        sheet.line("run", label(first, options.deleted_task_name.as_deref()));
+        sheet.line("run", label(first));
         sheet.line("title", or_empty(&first.title));
     }
     sheet.line("id", &run.id);
     sheet.line("task", &run.task_id);
-    add_role(&mut sheet, options);
+    if let Some(first) = first {
+        add_role(&mut sheet, first);
+    }
     sheet.line("status", with_summary(run.status.as_str(), step_summary(run)));
     // No step explains the failure of a run that could not start.
     if !run.steps.iter().any(|step| step.error.is_some()) {
         sheet.line("error", or_empty(&first.and_then(|first| first.error.as_deref())));
     }
-    let members = options.members.iter().map(|(pool, member)| format!("{pool}={member}"));
-    sheet.line("members", Vec::from_iter(members).join(", "));
-    sheet.line("narrowed to", host_names(&options.narrowed_to, NAMES_IN_LINE_MAX));
+    if let Some(first) = first {
+        let members = first.members.iter().map(|(pool, member)| format!("{pool}={member}"));
+        sheet.line("members", Vec::from_iter(members).join(", "));
+        sheet.line("narrowed to", host_names(&first.narrowed_to, NAMES_IN_LINE_MAX));
+    }
     sheet.line("started", exact_time(&run.started_at, zone));
     sheet.line("finished", exact_time(&run.finished_at, zone));
     if let Some(set_up) = set_up {
@@ -355,22 +349,22 @@ fn sheet(
     sheet
 }
 
-fn tables(run: &Run, extension: &RunExtension, defined: &Value, zone: Zone) -> String {
+fn tables(run: &Run, defined: &Value, zone: Zone) -> String {
     let (of_workflow, of_chain) = run.steps.split_at(run.steps.partition_point(|step| step.name.is_some()));
     let mut text = String::new();
     if !of_workflow.is_empty() {
-        text = format!("{text}\n{}", workflow_steps(of_workflow, &extension.host_steps, defined, zone));
+        text = format!("{text}\n{}", workflow_steps(of_workflow, &run.host_steps, defined, zone));
     }
 
     // A complete list of one step says more than a grid of one column. An older node sends no grid.
     let is_cut = |step: &Step| step.matrix.as_ref().is_some_and(|matrix| matrix.next_cursor.is_some());
-    let has_grid = match extension.host_steps.len() {
+    let has_grid = match run.host_steps.len() {
         0 => false,
         1 => of_workflow.iter().any(is_cut),
         _ => true,
     };
     if has_grid {
-        text = format!("{text}\n{}", host_grid(&run.id, extension));
+        text = format!("{text}\n{}", host_grid(&run.id, run));
     }
     for step in of_workflow.iter().filter(|_| !has_grid) {
         let Some(matrix) = step.matrix.as_ref().filter(|matrix| are_hosts(&matrix.items)) else { continue };

@@ -6,7 +6,6 @@
 use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
@@ -155,7 +154,7 @@ fn add_user_actions(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut
             }
             Event::TaskReopened { binding, task_version, .. } if is_own => {
                 is_cancelling = false;
-                let is_corrected = binding.as_ref().is_some_and(|it| it.extension.is_corrected);
+                let is_corrected = binding.as_ref().is_some_and(|it| it.options.is_corrected);
                 (
                     "Retried",
                     if is_corrected {
@@ -165,13 +164,13 @@ fn add_user_actions(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut
                     },
                 )
             }
-            Event::Extension(EventExtension::ExecutionRedefined(_, _, version, ..)) if is_own => {
+            Event::ExecutionRedefined { version, .. } if is_own => {
                 ("Definition changed", format!(" to version {version}"))
             }
             event if is_own && let Some(StartEvent::Overridden(_, _, reason)) = event.start_event() => {
                 ("Calendars overridden", format!(": {reason}"))
             }
-            Event::Extension(EventExtension::StepSkipped(_, _, skip, _)) if is_own => {
+            Event::StepSkipped { skip, .. } if is_own => {
                 ("Skipped", format!(" at step `{}`: {}", skip.name, skip.reason))
             }
             Event::TaskPriorityChanged { priority, .. } if is_own => {

@@ -2,8 +2,8 @@
 
 use escapement_api::problem::Problem;
 use escapement_domain::words::Words as _;
-use escapement_responses::alerts::ExtendedAlert;
-use escapement_service::alerts::input::any_alert;
+use escapement_responses::alerts::Alert;
+use escapement_service::alerts::input::alert_rule;
 use escapement_service::alerts::{AlertMetric, HostMetric, ResultRule};
 use serde_json::{Value, json};
 
@@ -68,17 +68,16 @@ impl Setting for AlertRules {
     }
 
     async fn load(visitor: &Visitor, name: &str) -> Result<Value, Problem> {
-        let mut rule: ExtendedAlert =
-            visitor.call.service.alert_service().any_alert(&visitor.caller, name).await?.into();
-        if rule.alert.over == ResultRule::WINDOW {
-            rule.alert.over.clear();
+        let mut rule: Alert = visitor.call.service.alert_service().alert(&visitor.caller, name).await?.into();
+        if rule.over == ResultRule::WINDOW {
+            rule.over.clear();
         }
         Ok(json!(rule))
     }
 
     async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
-        let rule = parse(&change.document, any_alert)?;
-        visitor.call.service.alert_service().put_any_alert(&visitor.caller, change.name, rule).await?;
+        let rule = parse(&change.document, alert_rule)?;
+        visitor.call.service.alert_service().put_alert(&visitor.caller, change.name, rule).await?;
         Ok(None)
     }
 

@@ -4,7 +4,7 @@ use escapement_api::problem::Problem;
 use escapement_domain::limits::CAPACITY_MAX;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_formats::json::read;
-use escapement_responses::limits::gate::{ExtendedPool, Limit};
+use escapement_responses::limits::gate::{Limit, Pool};
 use escapement_service::limits::gate_input::{LimitCapacity, limit};
 use escapement_service::limits::pools::pool_definition;
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ impl Setting for Pools {
     async fn load(visitor: &Visitor, name: &str) -> Result<Value, Problem> {
         let pool = ConcurrencyLimit::Pool(name.into());
         let view = visitor.call.service.limit_service().gate(&visitor.caller, &pool).await?;
-        Ok(json!(ExtendedPool::of(&visitor.call.service, &visitor.caller, view)))
+        Ok(json!(Pool::of(&visitor.call.service, &visitor.caller, view)))
     }
 
     async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {

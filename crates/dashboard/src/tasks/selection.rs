@@ -172,7 +172,7 @@ async fn apply(visitor: &Visitor, id: TaskId, action: Action) -> Result<(), Prob
         Action::Run if !can_start(visitor, &tasks.task(caller, id).await?) => {
             return Err(invalid("task", "it monitors a job that runs elsewhere"));
         }
-        Action::Run => match tasks.run_task(caller, id).await {
+        Action::Run => match tasks.start_job(caller, id, None).await {
             Err(ServiceError::Invalid { .. }) => {
                 return Err(invalid("task", "it needs parameters: run it from its page"));
             }

@@ -218,11 +218,11 @@ fn step_line(run: &Run<'_>, axis: &TimeAxis, step: &WorkflowStep) -> StepLine {
     if is_finally {
         line.tag = "finally".into();
     }
-    if planned.is_some_and(|planned| planned.step.extension.allows_failure) {
+    if planned.is_some_and(|planned| planned.step.options.allows_failure) {
         line.tag += if line.tag.is_empty() { "may fail" } else { ", may fail" };
     }
     let description =
-        planned.map(|planned| excerpt(planned.step.extension.description.clone())).unwrap_or_default();
+        planned.map(|planned| excerpt(planned.step.options.description.clone())).unwrap_or_default();
     StepLine { name: step.name.to_string(), description, is_finally, ..line }
 }
 

@@ -41,8 +41,7 @@ pub(super) struct Property {
 }
 
 pub(super) fn parse(bytes: &[u8]) -> Result<File, String> {
-    let decoded = text::decode(bytes);
-    let lines = unfolded(decoded.as_ref().map_or_else(|_| text::strip_bom(bytes), String::as_bytes));
+    let lines = unfolded(&text::utf8_or_raw(bytes));
 
     let mut file = File::default();
     // The components that have begun and not ended, outermost first.

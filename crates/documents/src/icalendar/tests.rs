@@ -81,7 +81,7 @@ fn a_change_moves_or_cancels_one_occurrence() {
         (change, "2027-05-03"),
         (
             &format!("{series}\n---\nUID:1\nRECURRENCE-ID:20270502\nDTSTART:20270503"),
-            "2026-05-01 (Fair) 2027-05-01 (Fair) 2027-05-03 (Fair) 2028-05-01 (Fair)",
+            "2026-05-01 (Fair) 2027-05-01 (Fair) 2027-05-03 (Fair)",
         ),
         (
             "UID:1\nDTSTART:20201224\nRRULE:FREQ=YEARLY\n---\nUID:1\nRECURRENCE-ID:20271224\nSTATUS:CANCELLED",

@@ -61,8 +61,7 @@ pub(super) struct DecodedLine {
 
 /// Splits a file into lines. cron reads bytes, so a line that is not UTF-8 is read as Latin-1.
 pub(super) fn decode_lines(bytes: &[u8]) -> Vec<DecodedLine> {
-    let decoded = text::decode(bytes);
-    let bytes = decoded.as_ref().map_or(text::strip_bom(bytes), String::as_bytes);
+    let bytes = text::utf8_or_raw(bytes);
     let decode = |(number, line): (usize, &[u8])| {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let utf8 = std::str::from_utf8(line);

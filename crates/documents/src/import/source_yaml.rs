@@ -25,7 +25,7 @@ pub(super) fn for_each_document(
 ) {
     let mut file_budget = FILE_COPY_BYTES_MAX;
     // YAML takes all three for line ends.
-    let whole = file.text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let whole = file.text.replace("\r\n", "\n").replace('\r', "\n");
     for (lines_before, text) in split(&whole) {
         // Such a character is valid YAML, so the error appears in another line, if at all.
         let mut lines = (lines_before + 1..).zip(text.lines());

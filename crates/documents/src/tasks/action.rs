@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
-use escapement_domain::extension::ActionExtension;
 use escapement_domain::task::action as domain;
+use escapement_domain::task::action::ProgramSetup;
 use escapement_formats::json::{Encode, Field, Fields, Node, ValidationErrors, raw};
 use escapement_security::credentials::base_reference;
 use serde::Serialize;
@@ -242,12 +242,12 @@ pub(crate) enum Operation {
 
 impl From<domain::Action> for Action {
     fn from(mut action: domain::Action) -> Self {
-        let inherited = action.extension().inherited.clone();
+        let inherited = action.setup().inherited.clone();
         action.env_mut().into_iter().for_each(|env| env.retain(|name, _| !inherited.contains(name)));
         let (script, interpreter) = take_script(&mut action);
-        let ActionExtension { uses, credentials, path, millicpus, secrets_in_artifacts, .. } =
-            action.extension().clone();
-        let result = action.extension().has_stdout_result.then_some(ResultSource::Stdout);
+        let ProgramSetup { uses, credentials, path, millicpus, secrets_in_artifacts, .. } =
+            action.setup().clone();
+        let result = action.setup().has_stdout_result.then_some(ResultSource::Stdout);
 
         let json = |text: Option<String>| text.as_deref().and_then(raw);
         match action {

@@ -76,7 +76,7 @@ pub(super) fn fill(definition: &mut Definition, task: &Field<'_>) {
             step.timeout.get_or_insert(own.timeout);
         }
         if lacks_delivery && own.delivery != whole.delivery {
-            step.extension.change(|extension| extension.delivery = extension.delivery.or(Some(own.delivery)));
+            step.options.change(|options| options.delivery = options.delivery.or(Some(own.delivery)));
         }
     }
 }

@@ -3,6 +3,7 @@
 //! Their inputs are variables, like those of any reusable step. [`JSON_INPUTS`] lists the values of maps that are not text.
 //! It is part of `env`, so that a client which knows nothing about it sends the types back with the rest of a task.
 
+use escapement_domain::braces;
 use escapement_domain::codec::Since;
 use escapement_domain::task::action::{Action, ProcessAction};
 use escapement_domain::task::definition::Definition;
@@ -60,7 +61,7 @@ pub(super) fn check_written_files(definition: &Definition, task: &Field<'_>, err
 
         let input = |variable: &str| process.env.get(variable).map_or("", String::as_str);
         let mut written = Vec::new();
-        match action.extension().uses.as_deref() {
+        match action.setup().uses.as_deref() {
             Some("copy") if input("INPUT_TO_SERVER").is_empty() => {
                 written.push(("INPUT_TO", input("INPUT_TO")))
             }
@@ -72,7 +73,8 @@ pub(super) fn check_written_files(definition: &Definition, task: &Field<'_>, err
 
         for (variable, path) in written {
             // A reference may be an absolute path.
-            let is_unknown = path.starts_with("{{") && !path.starts_with("{{run.");
+            let first = braces::find(path).next();
+            let is_unknown = first.is_some_and(|it| it.range.start == 0 && !it.inside.starts_with("run."));
             if !path.is_empty() && !path.starts_with('/') && !is_unknown {
                 errors.add(
                     format!("{}{place}/env/{variable}", task.pointer),

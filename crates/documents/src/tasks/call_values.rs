@@ -39,8 +39,8 @@ pub(super) fn call_errors(
         }
 
         // Only a task that refers to its own run stores its zone for the tasks that it calls.
-        let takes_zone = called.extension.offsets.is_some() && !called.has_zone();
-        let lacks_zone = takes_zone && definition.extension.offsets.is_none() && !definition.is_in_utc();
+        let takes_zone = called.offsets.is_some() && !called.has_zone();
+        let lacks_zone = takes_zone && definition.offsets.is_none() && !definition.is_in_utc();
         for (name, parameter) in
             called.parameters.iter().filter(|(name, _)| !call.parameters.contains_key(*name))
         {

@@ -39,7 +39,7 @@ pub(super) fn check(
 
     let mut candidates: Vec<Candidate<'_>> = Vec::new();
     let mut unanchored = None;
-    for ((part, extension), written) in definition.triggers().zip(parts) {
+    for ((part, options), written) in definition.triggers().zip(parts) {
         let compile = |trigger: &Trigger, created_at| Schedule::compile(trigger, TaskId(0), created_at).ok();
         let Some(exact) = compile(part, now).filter(|_| part.has_schedule()) else { continue };
         if compile(part, Timestamp(now.0 - 1)).as_ref() != Some(&exact) {
@@ -47,7 +47,7 @@ pub(super) fn check(
         }
 
         let schedule = compile(&with_any_hash(part), now).unwrap_or(exact);
-        let values = effective_values(definition, extension.parameters.as_ref());
+        let values = effective_values(definition, options.parameters.as_ref());
         let group = candidates.iter().position(|it| it.values.equals(&values)).unwrap_or(candidates.len());
         let next = first_from(&schedule, start);
         candidates.push(Candidate { pointer: &written.pointer, schedule, values, group, next });

@@ -129,7 +129,6 @@ fn distribute(
     let mut definition = body.into_definition();
     attempt_defaults::fill(&mut definition, task);
     hosts::fill_order(&mut definition);
-    trigger_values::store_filters(&mut definition);
     dates::read(&mut definition, task, context.now, errors);
 
     if let Some(env) = env {

@@ -23,7 +23,7 @@ pub(super) fn check(
 ) {
     let steps = definition.action.steps();
     for (place, step) in placed_steps(task, steps) {
-        let equalities = step.extension.expression.as_ref().map(|expression| expression.equalities());
+        let equalities = step.options.expression.as_ref().map(|expression| expression.equalities());
         let mut reads = step_reads::of(step).into_iter().filter(|read| read.source != Source::Waiting);
         let mismatch = reads.find_map(|read| {
             let compared = (read.path, read.compared?);
@@ -76,7 +76,7 @@ fn stdout_mismatch(steps: &[Step], path: &[String], value: &Json) -> Option<Stri
     let [root, name, field] = path else { return None };
     let step = steps.iter().find(|it| root == "steps" && it.name == *name && field == "result")?;
     let is_ruled_out =
-        step.action()?.extension().has_stdout_result && matches!(value, Json::Plain(it) if it != "null");
+        step.action()?.setup().has_stdout_result && matches!(value, Json::Plain(it) if it != "null");
     is_ruled_out.then(|| {
         format!(
             "the standard output of `{name}` is a string, so it cannot be compared with {}; write the value in quotes, \
@@ -88,7 +88,7 @@ fn stdout_mismatch(steps: &[Step], path: &[String], value: &Json) -> Option<Stri
 
 /// Describes an expression that reads only parameters with a fixed set of values, and is true for none of them.
 fn never_true(definition: &Definition, step: &Step) -> Option<String> {
-    let expression = step.extension.expression.as_ref()?;
+    let expression = step.options.expression.as_ref()?;
     let paths = expression.paths();
     let mut read = BTreeMap::new();
     for path in &paths {
@@ -153,7 +153,7 @@ fn possible_values(parameter: &Parameter) -> Option<Vec<Json>> {
 
 /// Describes a parameter of another type that a step's expression uses as a boolean.
 fn non_boolean(definition: &Definition, step: &Step) -> Option<String> {
-    step.extension.expression.as_ref()?.boolean_paths().iter().find_map(|path| {
+    step.options.expression.as_ref()?.boolean_paths().iter().find_map(|path| {
         let (name, schema) = schema_at(definition, path)?;
         let Json::Text(kind) = schema.field("type")? else { return None };
         (kind != "boolean").then(|| {
@@ -216,16 +216,15 @@ fn mismatch(definition: &Definition, path: &[String], value: &Json, is_equality:
 }
 
 fn of_approval(step: &Step, steps: &[Step]) -> Option<String> {
-    let has_expression = step.extension.expression.is_some();
+    let has_expression = step.options.expression.is_some();
     step.approval().filter(|_| has_expression || !step.condition.is_empty())?;
 
     let mut followers = steps.iter().filter(|other| !other.is_finally && other.needs.contains(&step.name));
     // A step with the same condition is meant to be skipped with it.
     let shares_condition = |other: &Step| {
-        other.condition == step.condition && other.extension.expression == step.extension.expression
+        other.condition == step.condition && other.options.expression == step.options.expression
     };
-    let runs_anyway =
-        |other: &Step| has_expression && (other.extension.is_join || other.when == When::Always);
+    let runs_anyway = |other: &Step| has_expression && (other.options.is_join || other.when == When::Always);
     let skipped = followers
         .find(|other| other.when != When::Failed && !shares_condition(other) && !runs_anyway(other))?;
     let remedy = if has_expression { "" } else { "write this `if` as an expression, and " };

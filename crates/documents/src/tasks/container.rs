@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use escapement_domain::codec::Since;
-use escapement_domain::task::action::{self as domain, ContainerAction};
+use escapement_domain::task::action::{self as domain, ContainerAction, ProgramSetup};
 use escapement_executor::EnvDeny;
 use escapement_formats::container::{ATTEMPT_FILES, check_container_variable, check_image, check_mount_path};
 use escapement_formats::json::{Field, Fields, ValidationErrors, escaped, request_body, shown};
@@ -103,12 +103,14 @@ pub(super) fn read(
     let artifacts = fields.read("artifacts", errors, super::program::patterns);
     let junit = fields.read("junit", errors, super::program::pattern);
     let kubernetes = fields.read("kubernetes", errors, super::kubernetes::read);
-    let mut extension = super::script::extension(script, path);
-    extension.change(|extension| extension.millicpus = limits.as_ref().and_then(|it| it.cpus).map(|it| it.0));
-    let secrets = super::program::secrets_in_artifacts(fields, errors);
-    extension.change(|extension| extension.secrets_in_artifacts = secrets);
-    extension
-        .change(|extension| extension.has_stdout_result = super::program::has_stdout_result(fields, errors));
+    let setup = ProgramSetup {
+        script,
+        path: path.unwrap_or_default(),
+        millicpus: limits.as_ref().and_then(|it| it.cpus).map(|it| it.0),
+        secrets_in_artifacts: super::program::secrets_in_artifacts(fields, errors),
+        has_stdout_result: super::program::has_stdout_result(fields, errors),
+        ..ProgramSetup::default()
+    };
     let container = ContainerAction {
         image: image?,
         command: command.unwrap_or_default(),
@@ -121,7 +123,7 @@ pub(super) fn read(
         artifacts: artifacts.unwrap_or_default(),
         junit,
         kubernetes,
-        extension,
+        setup: setup.into(),
     };
     Some(domain::Action::Container(container, Since))
 }

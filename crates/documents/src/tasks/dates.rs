@@ -1,12 +1,11 @@
 //! The fields of a trigger that are about dates: `business_days`, `day_starts_at`, and the `timezone` and `by` of `after`.
 
 use escapement_domain::deadline::Deadline;
-use escapement_domain::extension::TriggerExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::run_values::TASK_NAME;
 use escapement_domain::schedule::{self as domain, DateRules, FindCalendar, LocalClock, Schedule};
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::trigger::{AfterCondition, Dst, Syntax, Trigger};
+use escapement_domain::task::trigger::{AfterCondition, Dst, Syntax, Trigger, TriggerOptions};
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::{
     Field, Node, Shape, ValidationError, ValidationErrors, request_body, shown, string_enum,
@@ -180,16 +179,14 @@ pub(super) fn read(
             dropped_occurrences::check_roll(trigger, part, errors);
         }
     }
-    definition.extension.change(|extension| {
-        extension.triggers.resize(all.len(), TriggerExtension::default());
-        extension.triggers.iter_mut().zip(all).for_each(|(trigger, rules)| trigger.dates = rules);
-    });
+    definition.trigger_options.resize(all.len(), TriggerOptions::default());
+    definition.trigger_options.iter_mut().zip(all).for_each(|(trigger, rules)| trigger.dates = rules);
 }
 
 /// Checks them against the rest of the definition.
 pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
     let schedules = definition.triggers().filter(|(part, _)| part.has_schedule());
-    let values = Vec::from_iter(schedules.map(|(_, extension)| &extension.parameters));
+    let values = Vec::from_iter(schedules.map(|(_, options)| &options.parameters));
     if definition.has_business_days() && values.iter().any(|other| *other != values[0]) {
         let detail = "business days can move schedules onto each other, so they cannot have different `parameters`; use two tasks";
         errors.add(task.pointer_to("trigger"), detail);

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use escapement_domain::agent::Hosts;
 use escapement_domain::deadline::Deadline;
-use escapement_domain::extension::DefinitionExtension;
 use escapement_domain::limits::{
     DESCRIPTION_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, OPEN_EXECUTIONS_PER_TASK_MAX,
     PRIORITY_MAX, SPAN_MAX, TIMEOUT_MAX,
@@ -26,17 +24,14 @@ use utoipa::ToSchema;
 
 use super::action::{self, Action};
 use super::enums::{Delivery, Kind, Overlap, State};
-use super::hosts::{self, LOST_AFTER_MIN, TaskHosts};
+use super::hosts::{self, LOST_AFTER_MIN, OrderedHosts, TaskHosts};
 use super::offline::OFFLINE_RANGE;
 use super::parameters::{self, TaskParameters};
 use super::policies::{CircuitBreaker, Misfire, Retry};
 use super::rates::PerKey;
-use super::trigger::{self, Trigger};
+use super::trigger::{self, Trigger, TriggerWithOptions};
 use super::workspace::{self, TaskWorkspace};
-use super::{
-    Purpose, READ_ONLY, TaskNames, ValidationContext, inputs, names, program, references, task_env,
-    trigger_values,
-};
+use super::{Purpose, READ_ONLY, TaskNames, ValidationContext, inputs, names, program, references, task_env};
 
 request_body! {
     /// The writable fields of a task.
@@ -56,11 +51,10 @@ request_body! {
         kind: domain::Kind as Kind = optional(Field::word) or domain::Kind::default(),
         /// When it runs. A request may have a list of schedules and events, which is short for a trigger of type `schedules`, or none for a
         /// manual task.
-        trigger: task::trigger::Trigger as Trigger =
-            required_among(|fields, errors| match fields.take("trigger") {
-                Some(field) => trigger::read(&field, context, task_names, errors).or(Some(task::trigger::Trigger::Manual)),
-                None => Some(task::trigger::Trigger::Manual),
-            }),
+        trigger: TriggerWithOptions as Trigger = required_among(|fields, errors| {
+            let written = fields.take("trigger").and_then(|field| trigger::read(&field, context, task_names, errors));
+            Some(written.unwrap_or_else(|| task::trigger::Trigger::Manual.into()))
+        }),
         /// Values that each execution gets from its requester, its cause or their defaults. The action refers to
         /// them as `{{parameters.NAME}}`.
         #[schema(example = json!({ "database": { "type": "string", "enum": ["shop", "crm"], "default": "shop" } }))]
@@ -84,7 +78,7 @@ request_body! {
         inputs: BTreeMap<String, String> = optional(inputs::read) or BTreeMap::new(),
         /// The agents or labelled nodes that run the action. In a workflow, the default of its `http`, `process`
         /// and `container` steps. Default: any node.
-        hosts: Option<Box<Hosts>> as Option<TaskHosts> = optional(hosts::read_ordered),
+        hosts: Option<OrderedHosts> as Option<TaskHosts> = optional(hosts::read_ordered),
         /// How long an attempt may be out of contact with the cluster, at least `5s`. Without `hosts`, it lets an
         /// attempt outlive the restart of its node, except under the packaged service. Default: `10m` with `hosts`.
         lost_after: Option<Span> as Option<String> = optional(read::span(LOST_AFTER_MIN..=SPAN_MAX)),
@@ -114,7 +108,7 @@ request_body! {
         /// schedules has `skip`, unless its `misfire` is `run_all`. Any other task has `queue_all`.
         #[schema(required = false)]
         overlap: domain::Overlap as Overlap = required_among(|fields, errors| {
-            let default = super::overlap::default(trigger.as_ref(), misfire.as_ref().map(|it| it.policy));
+            let default = super::overlap::default(trigger.as_ref().map(|it| &it.trigger), misfire.as_ref().map(|it| it.policy));
             Some(fields.read("overlap", errors, Field::word).unwrap_or(default))
         }),
         /// What happens to an attempt whose worker is lost or whose outcome is unknown. Default: for a script, program or
@@ -178,21 +172,21 @@ impl TaskDefinition {
         Self {
             env: task_env::of(&definition),
             timeout: super::monitors::shown_timeout(&definition),
-            trigger: trigger_values::for_document(&definition),
             workspace: definition.workspace().cloned(),
             name: definition.name.unscoped().to_owned(),
             description: definition.description,
             kind: definition.kind,
+            trigger: TriggerWithOptions { trigger: definition.trigger, options: definition.trigger_options },
             parameters: definition.parameters,
             title: definition.title,
             action: definition.action,
             inputs: definition.inputs,
-            hosts: definition.hosts.map(|it| hosts::with_order(it, order)),
+            hosts: definition.hosts.map(|hosts| OrderedHosts { hosts, order }),
             lost_after: definition.lost_after,
             offline: definition.offline,
             delete_after: definition.delete_after,
             keep_executions: definition.keep_executions,
-            keep_artifacts: definition.extension.keep_artifacts,
+            keep_artifacts: definition.keep_artifacts,
             execution_timeout: definition.execution_timeout,
             queue_timeout: definition.queue_timeout,
             deadline: definition.deadline,
@@ -217,18 +211,17 @@ impl TaskDefinition {
         }
     }
 
-    pub(super) fn into_definition(mut self) -> Definition {
-        let mut extension = DefinitionExtension::default();
-        extension.keep_artifacts = self.keep_artifacts;
-        extension.host_order = self.hosts.as_deref_mut().and_then(hosts::take_order);
+    pub(super) fn into_definition(self) -> Definition {
+        let (trigger, trigger_options) = self.trigger.into_stored();
+        let host_order = self.hosts.as_ref().and_then(|it| it.order);
         Definition {
             name: self.name.into(),
             description: self.description,
             kind: self.kind,
-            trigger: self.trigger,
+            trigger,
             action: self.action,
             inputs: self.inputs,
-            hosts: self.hosts,
+            hosts: self.hosts.map(|it| it.hosts),
             lost_after: self.lost_after,
             offline: self.offline,
             delete_after: self.delete_after,
@@ -259,7 +252,14 @@ impl TaskDefinition {
             author: None,
             parameters: self.parameters,
             title: self.title,
-            extension: extension.into(),
+            keep_artifacts: self.keep_artifacts,
+            host_order,
+            has_env: false,
+            trigger_options,
+            reads_previous: false,
+            offsets: None,
+            has_special_values: false,
+            has_own_run_limit: false,
         }
     }
 }
@@ -334,7 +334,7 @@ pub fn labels(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<BTreeM
 /// Reads an instant, or a date as all instants of that day in the trigger's zone.
 fn instant_or_day(
     field: &Field<'_>,
-    trigger: Option<&task::trigger::Trigger>,
+    trigger: Option<&TriggerWithOptions>,
     errors: &mut ValidationErrors,
 ) -> Option<RangeInclusive<Timestamp>> {
     /// More than any zone is ahead of UTC.
@@ -345,7 +345,7 @@ fn instant_or_day(
         return field.instant(errors).map(|at| at..=at);
     };
 
-    let clock = LocalClock::of(trigger.unwrap_or(&task::trigger::Trigger::Manual));
+    let clock = LocalClock::of(trigger.map_or(&task::trigger::Trigger::Manual, |it| &it.trigger));
     // A day can be reached at the second midnight from here, and a clock change can repeat one.
     let mut midnights = [Timestamp(in_utc.0 - LEAD_MS); 5];
     for index in 1..midnights.len() {

@@ -48,8 +48,8 @@ pub(super) fn errors(definition: &Definition, find: FindCalendar<'_>) -> Vec<Val
         });
     }
 
-    for (part, extension) in definition.triggers() {
-        let rolls = extension.dates.business_days.as_ref().is_some_and(|rule| rule.roll != Roll::Skip);
+    for (part, options) in definition.triggers() {
+        let rolls = options.dates.business_days.as_ref().is_some_and(|rule| rule.roll != Roll::Skip);
         if rolls && rare_schedule(part).is_some_and(|schedule| schedule.misses_short_months()) {
             let is_list = matches!(definition.trigger, Trigger::Schedules { .. });
             errors.push(ValidationError {

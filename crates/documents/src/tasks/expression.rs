@@ -1,8 +1,4 @@
 //! Reads expressions: the `if` of a step, and the filter of an event trigger.
-//!
-//! A definition has its filter's expression in its extension, but a document has it in its trigger. The released
-//! type of `TaskDefinition::trigger` has no field for it, so there it is an entry of the filter under [`FILTER_KEY`].
-//! Invariant: no definition that leaves this crate has that entry.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +10,6 @@ use escapement_formats::json::{Field, Fields, Shape, ValidationErrors, shown};
 
 use super::inputs;
 
-/// It is not a JSON Pointer, so no client can use it.
-pub(super) const FILTER_KEY: &str = "expression";
 const FILTER_ROOTS: [&str; 1] = ["event"];
 
 /// Reads the expression of a step. `step_references` checks its paths against the task.
@@ -32,7 +26,7 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<E
 pub(super) fn read_filter(
     fields: &mut Fields<'_>,
     errors: &mut ValidationErrors,
-) -> BTreeMap<String, String> {
+) -> (BTreeMap<String, String>, Option<Expression>) {
     let mut filter = BTreeMap::new();
     let written = fields.take("filter");
     let mut source = fields.take("expression");
@@ -47,18 +41,14 @@ pub(super) fn read_filter(
         None => {}
     }
 
-    if let Some(field) = source
-        && let Some(text) = field.string(errors)
-    {
-        match check_filter(&text) {
-            Ok(()) => drop(filter.insert(FILTER_KEY.into(), text)),
-            Err(detail) => errors.add(&field.pointer, detail),
-        }
-    }
-    filter
+    let expression = source.and_then(|field| {
+        let parsed = parse_filter(&field.string(errors)?);
+        parsed.map_err(|detail| errors.add(&field.pointer, detail)).ok()
+    });
+    (filter, expression)
 }
 
-fn check_filter(text: &str) -> Result<(), String> {
+fn parse_filter(text: &str) -> Result<Expression, String> {
     let expression = Expression::parse(text, &FILTER_ROOTS).map_err(|error| error.to_string())?;
     for path in expression.paths() {
         let path = Vec::from_iter(path.iter().map(String::as_str));
@@ -69,20 +59,14 @@ fn check_filter(text: &str) -> Result<(), String> {
             ));
         }
     }
-    Ok(())
-}
-
-/// Takes the expression out of a trigger that was just read.
-pub(super) fn take_filter(trigger: &mut Trigger) -> Option<Expression> {
-    let Trigger::Event { filter, .. } = trigger else { return None };
-    Expression::parse(&filter.remove(FILTER_KEY)?, &FILTER_ROOTS).ok()
+    Ok(expression)
 }
 
 /// Refuses a filter that compares a value with a pattern such as `refs/tags/v*`.
 pub(super) fn check_patterns(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
     let field = if matches!(definition.trigger, Trigger::Schedules { .. }) { "" } else { "/filter" };
-    for (part, extension) in definition.triggers() {
-        if let Some(detail) = pattern_in(part, extension.filter.as_ref()) {
+    for (part, options) in definition.triggers() {
+        if let Some(detail) = pattern_in(part, options.filter.as_ref()) {
             errors.add(format!("{}/trigger{field}", task.pointer), detail);
         }
     }

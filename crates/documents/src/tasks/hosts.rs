@@ -11,7 +11,6 @@ use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, INHERITED_HOST_NAMES_MAX, 
 use escapement_domain::task::action::{Action, Completion};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::timestamp::Span;
-use escapement_domain::words::Words as _;
 use escapement_domain::workflow::{HostOrder, Step, When};
 use escapement_formats::json::{Encode, Field, ValidationErrors, read};
 use serde::Serialize;
@@ -27,8 +26,6 @@ use super::{ProgramsOffered, ValidationContext, labels};
 pub(super) const LOST_AFTER_MIN: Span = Span(5_000);
 /// The axis of the matrix of a step that runs on each host.
 pub(super) const HOST_AXIS: &str = "host";
-/// Holds the order among the labels of a document. No label has this name.
-const ORDER_KEY: &str = "";
 /// Maximum number of batch sizes.
 const BATCH_SIZES_MAX: usize = 32;
 /// A `stop_after_failures` that stops no run, because none has more hosts.
@@ -90,24 +87,17 @@ impl From<&Hosts> for TaskHosts {
     }
 }
 
-impl Encode<Box<Hosts>> for TaskHosts {
-    fn encode(hosts: &Box<Hosts>) -> impl Serialize {
-        let mut hosts = hosts.clone();
-        let order = take_order(&mut hosts).map(super::enums::HostOrder);
-        Self { order, ..Self::from(&*hosts) }
+/// The `hosts` of a task, with the `order` that a definition has beside them.
+#[derive(Debug)]
+pub struct OrderedHosts {
+    pub(super) hosts: Box<Hosts>,
+    pub(super) order: Option<HostOrder>,
+}
+
+impl Encode<OrderedHosts> for TaskHosts {
+    fn encode(value: &OrderedHosts) -> impl Serialize {
+        Self { order: value.order.map(super::enums::HostOrder), ..Self::from(&*value.hosts) }
     }
-}
-
-/// The hosts as a [`TaskDefinition`](super::TaskDefinition) holds them. Its released type has no field for the order.
-pub(super) fn with_order(mut hosts: Box<Hosts>, order: Option<HostOrder>) -> Box<Hosts> {
-    hosts.selector.labels.extend(order.map(|order| (ORDER_KEY.into(), order.word().into())));
-    hosts
-}
-
-/// Reverses [`with_order`].
-pub(super) fn take_order(hosts: &mut Hosts) -> Option<HostOrder> {
-    let name = hosts.selector.labels.remove(ORDER_KEY)?;
-    [HostOrder::ByStep, HostOrder::ByHost].into_iter().find(|order| *order.word() == *name)
 }
 
 /// Whether a workflow goes host by host unless it has an `order`.
@@ -118,14 +108,14 @@ fn is_batched_workflow(definition: &Definition) -> bool {
 
 /// Writes the default order into a definition.
 pub(super) fn fill_order(definition: &mut Definition) {
-    if definition.extension.host_order.is_none() && is_batched_workflow(definition) {
-        definition.extension.change(|extension| extension.host_order = Some(HostOrder::ByHost));
+    if definition.host_order.is_none() && is_batched_workflow(definition) {
+        definition.host_order = Some(HostOrder::ByHost);
     }
 }
 
 /// The order for a document. A definition that was stored without one goes step by step, whatever the default is.
 pub(super) fn order_of(definition: &Definition) -> Option<HostOrder> {
-    definition.extension.host_order.or(is_batched_workflow(definition).then_some(HostOrder::ByStep))
+    definition.host_order.or(is_batched_workflow(definition).then_some(HostOrder::ByStep))
 }
 
 /// The context for the action of a task or a step. If it has `hosts`, they decide on programs and users.
@@ -136,15 +126,15 @@ pub(super) fn context_of<'a>(owner: &Field<'_>, context: &ValidationContext<'a>)
 
 /// Reads the `hosts` of a step. Returns `None` if any field is invalid.
 pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Box<Hosts>> {
-    let mut hosts = read_ordered(field, errors)?;
-    if take_order(&mut hosts).is_some() {
+    let OrderedHosts { hosts, order } = read_ordered(field, errors)?;
+    if order.is_some() {
         errors.add(field.pointer_to("order"), "`order` applies to all steps; put it in the task's `hosts`");
     }
     Some(hosts)
 }
 
 /// Reads the `hosts` of a task.
-pub(super) fn read_ordered(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Box<Hosts>> {
+pub(super) fn read_ordered(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<OrderedHosts> {
     let before = errors.len();
     let mut fields = field.object(errors)?;
     let labels = fields.read("match", errors, labels).unwrap_or_default();
@@ -182,7 +172,7 @@ pub(super) fn read_ordered(field: &Field<'_>, errors: &mut ValidationErrors) -> 
             errors.add(field.pointer_to("names"), detail);
         }
     }
-    (errors.len() == before).then(|| with_order(Box::new(hosts), order))
+    (errors.len() == before).then(|| OrderedHosts { hosts: Box::new(hosts), order })
 }
 
 /// The names in the order in which they are written.
@@ -288,7 +278,7 @@ fn check_step(step: &Step, definition: &Definition, place: &str, errors: &mut Va
         errors.add(format!("{place}/matrix"), detail);
     }
     if let Some(action) = step.action() {
-        if action.extension().reboots && hosts.is_none() {
+        if action.setup().reboots && hosts.is_none() {
             errors.add(format!("{place}/reboots"), "`reboots` requires `hosts`, in the step or in its task");
         }
         check_completion(action, hosts, definition, &format!("{place}/action"), errors);
@@ -347,7 +337,7 @@ fn check_step_by_step(step: &Step, definition: &Definition, place: &str, errors:
              `when: always` and `if: steps.{name}.status != 'succeeded'`"
         );
         errors.add(format!("{place}/when"), detail);
-    } else if definition.extension.host_order.is_none()
+    } else if definition.host_order.is_none()
         && is_batched(step)
         && let Some(Step { name, .. }) = on_same_hosts.clone().find(|other| is_batched(other))
     {

@@ -8,9 +8,11 @@ use escapement_domain::limits::{
 };
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::inputs;
-use escapement_domain::task::trigger::Trigger;
+use escapement_domain::task::trigger::{Trigger, TriggerOptions};
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Field, Fields, ValidationErrors, escaped};
+
+use super::trigger::TriggerWithOptions;
 
 const POINTER: &str = "expected a JSON Pointer such as `/branch` or `/tests/0/name`";
 
@@ -20,10 +22,11 @@ fn event_name(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<
 }
 
 /// Reads a trigger of type `event`.
-pub(super) fn event(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<Trigger> {
+pub(super) fn event(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<TriggerWithOptions> {
     let name = event_name(fields, errors);
-    let filter = super::expression::read_filter(fields, errors);
-    Some(Trigger::Event { name: name?, filter })
+    let (filter, expression) = super::expression::read_filter(fields, errors);
+    let options = vec![TriggerOptions { filter: expression, ..TriggerOptions::default() }];
+    Some(TriggerWithOptions { trigger: Trigger::Event { name: name?, filter }, options })
 }
 
 /// Reads a map from JSON Pointers to the values that they must lead to.

@@ -40,12 +40,12 @@ struct Substituted {
 
 impl Substituted {
     fn of(definition: &Definition) -> Self {
-        let has_shards = definition.action.steps().iter().any(|step| step.extension.split.is_some());
+        let has_shards = definition.action.steps().iter().any(|step| step.options.split.is_some());
         let run_in_actions = definition.has_run_references() || has_shards;
         Self {
             values: run_in_actions || definition.has_steps() || !definition.parameters.is_empty(),
             run_in_actions,
-            run_in_records: definition.extension.offsets.is_some(),
+            run_in_records: definition.offsets.is_some(),
         }
     }
 
@@ -210,14 +210,10 @@ pub(super) fn print(definition: &mut Definition) {
     let substituted = Substituted::of(definition);
     visit(definition, &mut |text, place, _| *text = with_escapes(text, &|name| substituted.has(name, place)));
 
-    if definition.extension.triggers.iter().any(|trigger| trigger.parameters.is_some()) {
-        definition.extension.change(|extension| {
-            for values in extension.triggers.iter_mut().filter_map(|trigger| trigger.parameters.as_mut()) {
-                if let Some(text) = values.text() {
-                    *values = Sealed::in_clear(with_escapes(text, &|_| false).into());
-                }
-            }
-        });
+    for values in definition.trigger_options.iter_mut().filter_map(|trigger| trigger.parameters.as_mut()) {
+        if let Some(text) = values.text() {
+            *values = Sealed::in_clear(with_escapes(text, &|_| false).into());
+        }
     }
 }
 

@@ -30,11 +30,6 @@ pub struct RunRequest {
     /// Values for the task's parameters, by name. Omitted ones get their defaults.
     #[schema(value_type = Option<Object>, example = json!({ "database": "crm" }))]
     pub parameters: Option<Value>,
-}
-
-/// The fields that [`RunRequest`] has gained since release 0.3.0.
-#[derive(Debug, ToSchema)]
-pub struct RunRequestExtension {
     /// Up to 256 bytes. While a job of the task waits with this key, a start with the same values returns that job. While
     /// one runs, the next waits for it.
     pub key: Option<String>,
@@ -186,10 +181,6 @@ impl ManualStart {
     pub fn is_narrowed(&self) -> bool {
         self.selectors.iter().any(Option::is_some)
     }
-
-    fn into_values(self) -> impl Iterator<Item = Option<String>> {
-        self.jobs.into_iter().map(|job| job.parameters?.text().map(str::to_owned))
-    }
 }
 
 fn override_reason(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<Arc<str>> {
@@ -291,26 +282,4 @@ fn read_job(
         }
     }
     (job, selector)
-}
-
-/// As [`ManualStart::bulk`]. Returns what [`run_values`] does for each start.
-///
-/// # Errors
-/// All validation errors, at least one.
-pub fn bulk_run_values(
-    parameters: &BTreeMap<String, Parameter>,
-    body: Node<'_>,
-) -> Result<Vec<Option<String>>, Vec<ValidationError>> {
-    Ok(ManualStart::bulk(parameters, body)?.into_values().collect())
-}
-
-/// As [`ManualStart::single`]. Returns only the given values as a JSON object, unless there are none.
-///
-/// # Errors
-/// All validation errors, at least one.
-pub fn run_values(
-    parameters: &BTreeMap<String, Parameter>,
-    body: Option<Node<'_>>,
-) -> Result<Option<String>, Vec<ValidationError>> {
-    Ok(ManualStart::single(parameters, body)?.into_values().next().flatten())
 }

@@ -49,7 +49,7 @@ fn of_listed_axes(axes: &BTreeMap<String, Axis>) -> Result<Matrix, MatrixError> 
 
 /// Why a step cannot have its `split`.
 pub(super) fn conflict_with_split(step: &Step, definition: &Definition) -> Option<String> {
-    let count = step.extension.split?;
+    let count = step.options.split?;
     let detail = if !matches!(step.action(), Some(Action::Process(_) | Action::Container(..))) {
         "`split` requires a script, a program or a container; use `matrix` for other steps"
     } else if step.matrix.keys().any(|axis| axis.eq_ignore_ascii_case(split::AXIS)) {

@@ -115,7 +115,7 @@ fn check_retry(definition: &Definition, task: &Field<'_>, errors: &mut Validatio
     let place = task.pointer_to("retry");
     let mut steps = definition.action.steps().iter();
     let is_never_repeated = definition.delivery == Delivery::AtMostOnce
-        && steps.all(|step| step.extension.delivery != Some(Delivery::AtLeastOnce));
+        && steps.all(|step| step.options.delivery != Some(Delivery::AtLeastOnce));
     if definition.max_losses.is_some_and(|most| most > 1) && is_never_repeated {
         errors.add(
             format!("{place}/max_losses"),

@@ -92,9 +92,7 @@ pub use self::enums::Kind;
 pub use self::enums::State;
 pub use self::http_call::url_error;
 pub(crate) use self::literal_braces::escape_imported;
-pub use self::manual_start::{
-    BulkRunRequest, ManualStart, RunRequest, RunRequestExtension, bulk_run_values, host_terms, run_values,
-};
+pub use self::manual_start::{BulkRunRequest, ManualStart, RunRequest, host_terms};
 pub use self::minimal::defaults;
 pub use self::minimal::minimal_steps;
 pub use self::minimal::{lift_finally, minimal_fields};

@@ -22,16 +22,14 @@ pub(super) fn store_timeout(definition: &mut Definition, is_written: bool) {
     if !is_written || definition.timeout == default {
         definition.timeout = Definition::TIMEOUT;
     } else if definition.timeout == Definition::TIMEOUT {
-        definition.extension.change(|extension| extension.has_own_run_limit = true);
+        definition.has_own_run_limit = true;
     }
 }
 
 /// The `timeout` in the document of any task.
 pub(super) fn shown_timeout(definition: &Definition) -> Span {
     match default_timeout(definition) {
-        Some(default)
-            if definition.timeout == Definition::TIMEOUT && !definition.extension.has_own_run_limit =>
-        {
+        Some(default) if definition.timeout == Definition::TIMEOUT && !definition.has_own_run_limit => {
             default
         }
         _ => definition.timeout,

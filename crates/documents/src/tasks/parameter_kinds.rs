@@ -29,7 +29,7 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
         .leaves()
         .any(|it| matches!(it, Action::Http(call) if base_reference(&call.url).is_some()));
     let has_parameters = !secrets.is_empty() || !files.is_empty();
-    definition.extension.change(|extension| extension.has_special_values = has_parameters || has_base);
+    definition.has_special_values = has_parameters || has_base;
     if !has_parameters {
         return;
     }

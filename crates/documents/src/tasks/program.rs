@@ -7,7 +7,7 @@ use std::sync::Arc;
 use escapement_domain::command::Programs;
 use escapement_domain::limits::{ARTIFACT_PATH_BYTES_MAX, ARTIFACT_PATTERNS_MAX, NAME_BYTES_MAX};
 use escapement_domain::replica::placement::{Condition, Workers};
-use escapement_domain::task::action::ProcessAction;
+use escapement_domain::task::action::{ProcessAction, ProgramSetup};
 use escapement_domain::task::script::{Script, may_be_program};
 use escapement_domain::task::texts::JSON_INPUTS;
 use escapement_domain::timestamp::Span;
@@ -138,9 +138,13 @@ pub(super) fn read_settings(
     let kill_grace = fields.read("kill_grace", errors, kill_grace);
     let has_stdout_result = has_stdout_result(fields, errors);
     let (program, args) = command?;
-    let mut extension = super::script::extension(script, path);
-    extension.change(|extension| extension.secrets_in_artifacts = secrets);
-    extension.change(|extension| extension.has_stdout_result = has_stdout_result);
+    let setup = ProgramSetup {
+        script,
+        path: path.unwrap_or_default(),
+        secrets_in_artifacts: secrets,
+        has_stdout_result,
+        ..ProgramSetup::default()
+    };
     Some(ProcessAction {
         program,
         args,
@@ -152,7 +156,7 @@ pub(super) fn read_settings(
         artifacts: artifacts.unwrap_or_default(),
         junit,
         kill_grace,
-        extension,
+        setup: setup.into(),
     })
 }
 
@@ -176,7 +180,7 @@ fn interpreted(
 /// The command line of an action that was written with `shell`.
 pub(super) fn shell_line(action: &ProcessAction) -> Option<&str> {
     match &action.args[..] {
-        [option, line] if action.program == SHELL && option == "-c" && action.extension.script.is_none() => {
+        [option, line] if action.program == SHELL && option == "-c" && action.setup.script.is_none() => {
             Some(line)
         }
         _ => None,

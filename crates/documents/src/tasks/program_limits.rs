@@ -43,7 +43,7 @@ impl Limits {
         Self { memory, cpu_time, cpus: millicpus.map(PerMille), open_files, processes, output }
     }
 
-    /// Without `cpus`, which the action's extension holds.
+    /// Without `cpus`, which the action's setup holds.
     pub(super) fn into_stored(self) -> ProcessLimits {
         let Self { memory, cpu_time, cpus: _, open_files, processes, output } = self;
         ProcessLimits { memory, cpu_time, open_files, processes, output }

@@ -94,7 +94,7 @@ pub(super) fn first_recorded(definition: &mut Definition, test: fn(&str) -> bool
 pub(super) fn expand(definition: &mut Definition) {
     if needs_offsets(definition) {
         let offsets = ZoneOffsets::of(definition.clock());
-        definition.extension.change(|extension| extension.offsets = Some(offsets));
+        definition.offsets = Some(offsets);
     }
     rewrite(definition, &mut |inside, _| {
         if inside == WRITTEN_NAME {
@@ -108,7 +108,7 @@ pub(super) fn expand(definition: &mut Definition) {
 /// Writes the references and the other braces of a definition as its document has them.
 pub(super) fn shorten(definition: &mut Definition) {
     literal_braces::print(definition);
-    if definition.extension.offsets.is_some() {
+    if definition.offsets.is_some() {
         rewrite(definition, &mut |inside, _| {
             (recorded_name(inside) == Some(TASK_NAME)).then(|| reference(WRITTEN_NAME))
         });

@@ -3,6 +3,8 @@
 //! An input arrives in `INPUT_NAME`. For a list or a map, that variable has the indexes or keys, and each value is in
 //! `INPUT_NAME__KEY`. No value is ever part of a text that the script parses, so none can become code.
 
+mod short_form;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::braces;
@@ -20,7 +22,9 @@ use escapement_formats::json::{
 use escapement_formats::schema::ParameterSchema;
 use serde_json::{Map, Value};
 
-use super::built_in_step::{self, KILL_GRACE_DEFAULT, is_built_in, written_value};
+pub(super) use self::short_form::shorten;
+use self::short_form::take_standard_inputs;
+use super::built_in_step::{self, is_built_in};
 use super::program::{ARGUMENTS_MAX, PATH_BYTES_MAX, VARIABLE_BYTES_MAX};
 use super::standard_steps::{StandardStep, standard_step, standard_steps};
 use super::{ValidationContext, placed_actions, typed_value};
@@ -442,9 +446,9 @@ pub(super) fn read(
     let standard = standard_credentials(name.as_deref().unwrap_or_default());
     credentials.retain(|input| !standard.contains(&input.as_str()));
 
-    action.change_extension(|extension| {
-        extension.uses = name;
-        extension.credentials = credentials;
+    action.change_setup(|setup| {
+        setup.uses = name;
+        setup.credentials = credentials;
     });
     check_standard(&action, fields, errors);
     Some(action)
@@ -452,7 +456,7 @@ pub(super) fn read(
 
 /// Refuses another interpreter for a standard step, and inputs that break the `needs` or `excludes` of its file.
 fn check_standard(action: &Action, fields: &Fields<'_>, errors: &mut ValidationErrors) {
-    let Some(step) = action.extension().uses.as_deref().and_then(standard_step) else { return };
+    let Some(step) = action.setup().uses.as_deref().and_then(standard_step) else { return };
     if is_current(action) != Some(true) {
         return;
     }
@@ -506,85 +510,16 @@ pub(super) fn input_pointer(variable: &str) -> Option<String> {
     })
 }
 
-/// The inverse of [`flatten`], which takes the variables out of `env`.
-fn take_inputs(env: &mut Map<String, Value>) -> Map<String, Value> {
-    let names = env.keys().filter_map(|name| name.strip_prefix(PREFIX));
-    let names =
-        Vec::from_iter(names.filter(|it| **it == it.to_ascii_uppercase()).map(str::to_ascii_lowercase));
-
-    if let Some(Value::String(typed)) = env.remove(JSON_INPUTS) {
-        for variable in typed.split(' ') {
-            if let Some(value) = env.get_mut(variable) {
-                *value = written_value(value.as_str().unwrap_or_default());
-            }
-        }
-    }
-
-    let mut with = Map::new();
-    for name in names.into_iter().filter(|name| is_input_name(name)) {
-        let variable = format!("{PREFIX}{}", name.to_ascii_uppercase());
-        let Some(Value::String(text)) = env.remove(&variable) else { continue };
-        let part = |key: &str| format!("{variable}{KEY_SEPARATOR}{key}");
-        let keys = Vec::from_iter(text.split(' '));
-
-        let value = if keys.iter().all(|key| env.contains_key(&part(key))) {
-            let parts = keys.iter().filter_map(|key| Some(((*key).to_owned(), env.remove(&part(key))?)));
-            let is_list = keys.iter().enumerate().all(|(index, key)| index.to_string() == *key);
-            if is_list { parts.map(|(_, value)| value).collect() } else { Value::Object(parts.collect()) }
-        } else {
-            text.into()
-        };
-        with.insert(name, value);
-    }
-    with
-}
-
-/// As [`take_inputs`], with the types that a standard step declares, and without its defaults.
-fn take_standard_inputs(step: &StandardStep, env: &mut Map<String, Value>) -> Map<String, Value> {
-    let mut with = take_inputs(env);
-    with.retain(|name, value| {
-        let schema = &step.document["inputs"][name];
-        if let Some(text) = value.as_str().filter(|_| schema["type"] != "array") {
-            *value = serde_json::from_str(&typed_value(schema, text)).unwrap_or_default();
-        }
-        let is_empty_collection = *value == "" && (schema["type"] == "array" || schema["type"] == "object");
-        schema["default"].is_null() || *value != schema["default"] && !is_empty_collection
-    });
-    with
-}
-
-/// Writes the inputs of an action with `uses` as `with`. A standard step needs neither its script nor its defaults.
-pub(super) fn shorten(action: &mut Map<String, Value>) {
-    let Some(uses) = action.get("uses").and_then(Value::as_str) else { return };
-    let script = action.get("script").and_then(Value::as_str);
-    let standard = standard_step(uses).filter(|step| script == step.script());
-
-    let with = match (action.get_mut("env").and_then(Value::as_object_mut), standard) {
-        (Some(env), Some(step)) => take_standard_inputs(step, env),
-        (Some(env), None) => take_inputs(env),
-        (None, _) => Map::new(),
-    };
-    if let Some(step) = standard {
-        action.remove("script");
-        if step.script().is_none() && action.get("kill_grace") == Some(&KILL_GRACE_DEFAULT.to_string().into())
-        {
-            action.remove("kill_grace");
-        }
-    }
-    action.retain(|name, value| name != "env" || value.as_object().is_none_or(|env| !env.is_empty()));
-    action.extend((!with.is_empty()).then(|| ("with".to_owned(), with.into())));
-}
-
 /// Whether an action has this release's version of a standard step. `None` unless it uses one.
 pub(super) fn is_current(action: &Action) -> Option<bool> {
-    let step = standard_step(action.extension().uses.as_deref()?)?;
+    let step = standard_step(action.setup().uses.as_deref()?)?;
     Some(is_built_in(action) || step.script() == Some(action.script()?.text.as_str()))
 }
 
 /// Warns of each copy of a standard step that differs from this release's.
 pub(super) fn outdated_warnings(definition: &Definition) -> impl Iterator<Item = String> {
     placed_actions(&definition.action).filter(|(_, action)| is_current(action) == Some(false)).map(|(place, action)| {
-        let name = action.extension().uses.as_deref().unwrap_or_default();
+        let name = action.setup().uses.as_deref().unwrap_or_default();
         format!("{place}/uses: this release has another version of the step `{name}`; to get it, save the task without this step's `script`")
     })
 }
@@ -594,8 +529,8 @@ pub(super) fn outdated_warnings(definition: &Definition) -> impl Iterator<Item =
 pub fn new_step_versions(stored: &Definition, new: &Definition) -> Vec<String> {
     let before = BTreeMap::from_iter(placed_actions(&stored.action));
     let changed = placed_actions(&new.action).filter_map(|(place, action)| {
-        let name = action.extension().uses.as_ref()?;
-        let old = before.get(&place).filter(|old| old.extension().uses.as_ref() == Some(name))?;
+        let name = action.setup().uses.as_ref()?;
+        let old = before.get(&place).filter(|old| old.setup().uses.as_ref() == Some(name))?;
         (old.script() != action.script())
             .then(|| format!("{place}/uses: the task gets a newer version of the step `{name}`"))
     });

@@ -5,13 +5,12 @@ use std::ops::Range;
 
 use escapement_domain::braces;
 use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::extension::ActionExtension;
 use escapement_domain::run_values;
-use escapement_domain::sparse_box::SparseBox;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::script::{InterpreterSource, Script};
 use escapement_domain::template::{run_references, value_references};
 use escapement_formats::json::{Field, Fields, Shape, ValidationErrors, escaped, shown};
+use escapement_formats::text::trim_bom;
 use escapement_security::references;
 
 use super::parameter_references::ReferenceScope;
@@ -84,14 +83,6 @@ pub(super) fn written_interpreter(script: &Script, stored: Vec<String>) -> Vec<S
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
-/// The later fields of an action.
-pub(super) fn extension(script: Option<Script>, path: Option<Vec<String>>) -> SparseBox<ActionExtension> {
-    let mut extension = ActionExtension::default();
-    extension.path = path.unwrap_or_default();
-    extension.script = script;
-    extension.into()
-}
-
 fn text(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     if field.has("file") {
         errors.add(&field.pointer, "only the command line reads `file`; send the text of the script");
@@ -101,7 +92,7 @@ fn text(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let passes = |text: &str| !text.trim().is_empty() && !text.contains('\0');
     let text = field.text(1..=SCRIPT_BYTES_MAX, passes, " of non-blank text without NUL", errors)?;
     // Editors on Windows and forms in browsers add these, and a shell takes them as parts of its words.
-    Some(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+    Some(trim_bom(&text).replace("\r\n", "\n"))
 }
 
 fn words(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String>> {
@@ -200,7 +191,7 @@ pub(super) fn check(
 
 fn value_chooses_directory(action: &Action) -> bool {
     let Action::Process(process) = action else { return false };
-    process.directory.iter().chain(&process.extension.path).any(|directory| directory.starts_with('~'))
+    process.directory.iter().chain(&process.setup.path).any(|directory| directory.starts_with('~'))
         && process.env.get("HOME").is_some_and(|home| !value_references(home).is_empty())
 }
 

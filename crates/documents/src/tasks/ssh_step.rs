@@ -23,7 +23,7 @@ const DIRECTORY: &str = "INPUT_DIRECTORY";
 
 /// Whether an action has this release's version of the step.
 pub(super) fn is_ssh(action: &Action) -> bool {
-    action.extension().uses.as_deref() == Some("ssh") && is_current(action) == Some(true)
+    action.setup().uses.as_deref() == Some("ssh") && is_current(action) == Some(true)
 }
 
 /// Gives each such step its `kill_grace`, and moves its `directory`, which need not exist on its own host, into its input.
@@ -48,7 +48,7 @@ fn fill_action(action: &mut Action) {
         Action::Process(process) => {
             process.kill_grace.get_or_insert(KILL_GRACE_DEFAULT);
             let is_absolute = process.subdirectory().is_none()
-                || process.has_chosen_root() && process.extension.workspace.is_none();
+                || process.has_chosen_root() && process.setup.workspace.is_none();
             let Some(input) = process.env.get_mut(DIRECTORY) else { return };
             if is_absolute && input.is_empty() {
                 *input = process.directory.take().unwrap_or_default();
@@ -78,7 +78,7 @@ fn repeats_interrupted_attempts(definition: &Definition, step: Option<&Step>) ->
             || on.other
             || codes.any(|it| (it.first..=it.last).contains(&CONNECTION_EXIT_CODE))
     });
-    let delivery = step.and_then(|step| step.extension.delivery).unwrap_or(definition.delivery);
+    let delivery = step.and_then(|step| step.options.delivery).unwrap_or(definition.delivery);
     retry.max_attempts > 1 && covers_interruptions || delivery != Delivery::AtMostOnce
 }
 

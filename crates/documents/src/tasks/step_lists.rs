@@ -55,7 +55,7 @@ pub(super) struct Listed<'a> {
 
 impl<'a> Listed<'a> {
     fn of(step: &'a Step, has_when: bool) -> Self {
-        let is_optional = step.approval().is_some() || step.extension.allows_failure;
+        let is_optional = step.approval().is_some() || step.options.allows_failure;
         Self {
             name: &step.name,
             is_finally: step.is_finally,
@@ -96,5 +96,5 @@ pub(super) fn follow(step: &mut Step, earlier: &[Step], field: &Field<'_>, error
         );
     }
     step.needs = needs;
-    step.extension.change(|extension| extension.is_join |= is_join);
+    step.options.change(|options| options.is_join |= is_join);
 }

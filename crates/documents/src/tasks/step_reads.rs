@@ -49,7 +49,7 @@ pub(super) fn of(step: &Step) -> Vec<Read> {
         let all = compared.chain(expression.paths().into_iter().map(|path| (path, None)));
         reads.extend(all.map(|(path, compared)| Read { source, field: field.into(), path, compared }));
     };
-    add(Source::Expression, "if", step.extension.expression.as_ref());
+    add(Source::Expression, "if", step.options.expression.as_ref());
     if let Some(Wait::Event(event, _)) = step.wait() {
         add(Source::Waiting, "wait", event.expression.as_ref());
     }

@@ -75,7 +75,7 @@ pub(super) fn check(
             }
         }
         conditions.push(scope.condition(step, &place, errors));
-        approvals += usize::from(step.approval().is_some() && step.extension.expression.is_some());
+        approvals += usize::from(step.approval().is_some() && step.options.expression.is_some());
         if approvals == CONDITIONAL_APPROVALS_MAX + 1 && step.approval().is_some() {
             errors.add(
                 format!("{place}/if"),
@@ -177,7 +177,7 @@ impl StepScope<'_> {
 
     /// Whether a step has `allow_failure`, and an expression does not read its status.
     fn may_fail_unseen(&self, name: &str, reads: &[Read]) -> bool {
-        self.steps.iter().any(|step| step.name == name && step.extension.allows_failure)
+        self.steps.iter().any(|step| step.name == name && step.options.allows_failure)
             && !reads.iter().any(|read| read.path.iter().take(3).eq(["steps", name, "status"]))
     }
 

@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use escapement_domain::codec::Since;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::expression::Expression;
-use escapement_domain::extension::StepExtension;
 use escapement_domain::limits::{MATRIX_PARALLEL_MAX, TIMEOUT_MAX, WORKFLOW_STEPS_MAX};
 use escapement_domain::task::action::Action as DomainAction;
 use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::{self as domain, StepWork, When, WorkspaceUse};
+use escapement_domain::workflow::{self as domain, StepOptions, StepWork, When, WorkspaceUse};
 use escapement_formats::json::{Field, Fields, Node, Shape, ValidationErrors, raw, read, shown, string_enum};
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -136,27 +135,27 @@ impl From<Vec<domain::Step>> for OrderedSteps {
 
 impl From<domain::Step> for WorkflowStep {
     fn from(step: domain::Step) -> Self {
-        let reboots = step.action().is_some_and(|action| action.extension().reboots);
+        let reboots = step.action().is_some_and(|action| action.setup().reboots);
         let (action, approval, call) = match step.work {
-            _ if step.extension.wait.is_some() => (None, None, None),
+            _ if step.options.wait.is_some() => (None, None, None),
             StepWork::Action(action) => (Some(action.into()), None, None),
             StepWork::Approval(approval) => (None, Some(approval.into()), None),
             StepWork::Call(call, _) => (None, None, Some(call.into())),
         };
         Self {
-            description: step.extension.description.clone(),
+            description: step.options.description.clone(),
             needs: step.needs,
             when: match step.when {
-                _ if step.extension.is_join => StepWhen::NoneFailed,
+                _ if step.options.is_join => StepWhen::NoneFailed,
                 When::Succeeded => StepWhen::Succeeded,
                 When::Failed => StepWhen::Failed,
                 When::Always => StepWhen::Always,
             },
-            expression: step.extension.expression.as_ref().map(|expression| expression.text().to_owned()),
-            allow_failure: step.extension.allows_failure,
+            expression: step.options.expression.as_ref().map(|expression| expression.text().to_owned()),
+            allow_failure: step.options.allows_failure,
             reboots,
             exclude: step
-                .extension
+                .options
                 .exclude
                 .iter()
                 .map(|values| values.iter().map(|(axis, value)| (axis.clone(), raw(value))).collect_tree())
@@ -171,21 +170,21 @@ impl From<domain::Step> for WorkflowStep {
                 .into_iter()
                 .map(|(name, axis)| (name, matrix::written_axis(&axis)))
                 .collect_tree(),
-            split: step.extension.split,
+            split: step.options.split,
             max_parallel: step.max_parallel,
             timeout: step.timeout.map(|timeout| timeout.to_string()),
             retry: step.retry.map(|retry| Retry::of(retry, step.retry_on, step.max_losses)),
-            delivery: step.extension.delivery.map(Delivery),
+            delivery: step.options.delivery.map(Delivery),
             resources: step.resources,
             hosts: step.hosts.as_deref().map(Into::into),
-            workspace: Some(step.extension.workspace)
+            workspace: Some(step.options.workspace)
                 .filter(|it| *it != WorkspaceUse::Shared)
                 .map(StepWorkspace),
             action,
             approval,
             call,
-            wait: step.extension.wait.as_deref().map(Into::into),
-            poll: step.extension.poll.as_deref().map(Into::into),
+            wait: step.options.wait.as_deref().map(Into::into),
+            poll: step.options.poll.as_deref().map(Into::into),
             finally: step.is_finally,
         }
     }
@@ -349,22 +348,24 @@ fn step(
     let retry = fields.read("retry", errors, Retry::read_or_count);
     let resources = fields.read("resources", errors, names::resources).unwrap_or_default();
     let hosts = fields.read("hosts", errors, hosts::read);
-    let mut extension = StepExtension::default();
-    extension.description = fields.read("description", errors, super::description).unwrap_or_default();
-    extension.is_join = written_when == Some(StepWhen::NoneFailed);
-    extension.allows_failure = fields.read("allow_failure", errors, Field::boolean).unwrap_or(false);
-    extension.expression = expression;
-    extension.delivery = fields.read("delivery", errors, Field::word);
-    extension.split = split.and_then(|field| read::integer(1..=domain::split::SHARDS_MAX)(&field, errors));
-    extension.workspace = fields.read("workspace", errors, Field::word).unwrap_or_default();
+    let mut options = StepOptions {
+        description: fields.read("description", errors, super::description).unwrap_or_default(),
+        is_join: written_when == Some(StepWhen::NoneFailed),
+        allows_failure: fields.read("allow_failure", errors, Field::boolean).unwrap_or(false),
+        expression,
+        delivery: fields.read("delivery", errors, Field::word),
+        split: split.and_then(|field| read::integer(1..=domain::split::SHARDS_MAX)(&field, errors)),
+        workspace: fields.read("workspace", errors, Field::word).unwrap_or_default(),
+        ..StepOptions::default()
+    };
     // An invalid matrix has been reported.
     let exclude = fields.take("exclude").filter(|_| has_no_matrix || !matrix.is_empty());
-    extension.exclude =
+    options.exclude =
         exclude.and_then(|field| matrix::exclusions(&field, &matrix, errors)).unwrap_or_default();
-    extension.poll = fields.read("poll", errors, waiting::read_poll);
+    options.poll = fields.read("poll", errors, waiting::read_poll);
     let mut work = match fields.take("wait") {
         Some(wait) => waiting::read_wait(&wait, &mut fields, context.own_name, names, errors).map(|wait| {
-            extension.wait = Some(wait);
+            options.wait = Some(wait);
             domain::Wait::WORK
         }),
         None => work(&mut fields, scope.inherited, &hosts::context_of(field, context), names, errors),
@@ -372,7 +373,7 @@ fn step(
     if fields.read("reboots", errors, Field::boolean) == Some(true) {
         match &mut work {
             Some(StepWork::Action(action @ DomainAction::Process(_))) => {
-                action.change_extension(|extension| extension.reboots = true);
+                action.change_setup(|setup| setup.reboots = true);
             }
             Some(_) => errors.add(
                 field.pointer_to("reboots"),
@@ -397,7 +398,7 @@ fn step(
         resources,
         hosts,
         is_finally,
-        extension: extension.into(),
+        options: options.into(),
     };
     check_fields_of_actions(&step, field, errors);
     waiting::check_step(&step, field, errors);
@@ -525,13 +526,13 @@ fn check_fields_of_actions(step: &domain::Step, field: &Field<'_>, errors: &mut 
             "a `finally` step must run after every outcome, so it cannot be an approval",
         );
     }
-    if step.is_finally && step.extension.is_join {
+    if step.is_finally && step.options.is_join {
         errors.add(
             field.pointer_to("when"),
             "the `when` of a `finally` step refers to the run; write `succeeded`",
         );
     }
-    if step.extension.delivery.is_some() && (step.action().is_none() || step.wait().is_some()) {
+    if step.options.delivery.is_some() && (step.action().is_none() || step.wait().is_some()) {
         errors.add(field.pointer_to("delivery"), "`delivery` requires a step with a script or an action");
     }
     let of_attempts = [
@@ -546,7 +547,7 @@ fn check_fields_of_actions(step: &domain::Step, field: &Field<'_>, errors: &mut 
         ("matrix", !step.matrix.is_empty(), "leave it out"),
         ("timeout", step.timeout.is_some(), "use `approval.expires`"),
         ("retry", step.retry.is_some(), "leave it out"),
-        ("allow_failure", step.extension.allows_failure, "to make it optional, give it an `if`"),
+        ("allow_failure", step.options.allows_failure, "to make it optional, give it an `if`"),
         ("resources", !step.resources.is_empty(), "put them on the workflow to hold them while it waits"),
     ];
     for (name, is_set, advice) in fields {

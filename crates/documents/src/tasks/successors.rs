@@ -5,10 +5,10 @@
 //!
 //! Invariant: nothing is filled in, and nothing is refused, because of a task that is not known.
 
-use escapement_domain::extension::TriggerExtension;
 use escapement_domain::limits::CHAIN_TASKS_MAX;
 use escapement_domain::schedule::{DateRules, ZoneOffsets};
 use escapement_domain::task::definition::Definition;
+use escapement_domain::task::trigger::TriggerOptions;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::{Node, Shape, ValidationError};
 
@@ -146,15 +146,13 @@ fn set_zone(definition: &mut Definition, zone: &str) {
     change_rules(definition, |rules| rules.timezone = Some(zone.into()));
 
     // The compiler has derived the offsets from a trigger without a zone.
-    if definition.extension.offsets.is_some() {
+    if definition.offsets.is_some() {
         let offsets = ZoneOffsets::of(definition.clock());
-        definition.extension.change(|extension| extension.offsets = Some(offsets));
+        definition.offsets = Some(offsets);
     }
 }
 
 fn change_rules(definition: &mut Definition, change: impl FnOnce(&mut DateRules)) {
-    definition.extension.change(|extension| {
-        extension.triggers.resize(1, TriggerExtension::default());
-        change(&mut extension.triggers[0].dates);
-    });
+    definition.trigger_options.resize(1, TriggerOptions::default());
+    change(&mut definition.trigger_options[0].dates);
 }

@@ -33,10 +33,10 @@ pub(super) struct Inherited<'a> {
 /// The `env` that a definition was written with, without the variables that every action replaces.
 pub(super) fn of(definition: &Definition) -> Option<Variables> {
     let inherited = definition.action.leaves().flat_map(|action| {
-        let names = action.extension().inherited.iter();
+        let names = action.setup().inherited.iter();
         names.filter_map(|name| Some((name.clone(), action.env()?.get(name)?.clone())))
     });
-    definition.extension.has_env.then(|| inherited.collect_tree())
+    definition.has_env.then(|| inherited.collect_tree())
 }
 
 /// Gives the variables to each action that does not set them itself.
@@ -49,7 +49,7 @@ pub(super) fn inherit(
 ) {
     // Beside a task's only script, `env` is that of the script.
     let is_shared = definition.action.script().is_none();
-    definition.extension.change(|extension| extension.has_env = is_shared);
+    definition.has_env = is_shared;
 
     let place = task.pointer_to("env");
     let heirs = definition.action.leaves().filter(|action| action.env().is_some()).count();
@@ -71,7 +71,7 @@ pub(super) fn inherit(
             let Some(env) = action.env_mut().filter(|env| !env.contains_key(name)) else { continue };
             env.insert(name.clone(), value.clone());
             if is_shared {
-                action.change_extension(|extension| _ = extension.inherited.insert(name.clone()));
+                action.change_setup(|setup| _ = setup.inherited.insert(name.clone()));
             }
             let checked =
                 if is_container { check_container_variable(name, value) } else { denied.check(name) };
@@ -102,7 +102,7 @@ pub(super) fn check_dollars(definition: &Definition, task: &Field<'_>, errors: &
         for (name, _) in action.env().into_iter().flatten().filter(|(_, value)| is_for_shell(value)) {
             let remedy = match name.as_str() {
                 // A step may run its input in a shell.
-                _ if action.extension().uses.is_some() && input_pointer(name).is_some() => continue,
+                _ if action.setup().uses.is_some() && input_pointer(name).is_some() => continue,
                 "PATH" => "list the directories that come first in `path`",
                 _ => {
                     "use a reference such as `{{run.date}}`, or set the variable in a script. If you mean the text, take it \
@@ -197,7 +197,7 @@ pub(super) fn inherit_path(
         if let StepWork::Action(action) = &mut step.work
             && (matches!(action, Action::Process(_)) || action.script().is_some())
         {
-            action.change_extension(|extension| extension.path.extend_from_slice(&shared));
+            action.change_setup(|setup| setup.path.extend_from_slice(&shared));
             has_program = true;
         }
 
@@ -209,7 +209,7 @@ pub(super) fn inherit_path(
         let task = field.pointer.strip_suffix("/path").unwrap_or_default();
         let place =
             |name: &str| Field::new(field.node, format!("{task}/action/steps/{}/action/{name}", step.name));
-        let written = if process.extension.script.is_some() { "script" } else { "program" };
+        let written = if process.setup.script.is_some() { "script" } else { "program" };
         super::program::offered(process.started_program(), &place(written), context, errors);
         if let Some(user) = &process.user {
             super::program::check_user(user, &place("user"), context, errors);
@@ -235,7 +235,7 @@ pub(super) fn check_image(workflow: &Action, field: &Field<'_>, errors: &mut Val
 
 /// Refuses a workflow's `interpreter` if no step has a script of its own.
 pub(super) fn check_interpreter(workflow: &Action, field: &Field<'_>, errors: &mut ValidationErrors) {
-    let has_script = |action: &Action| action.script().is_some() && action.extension().uses.is_none();
+    let has_script = |action: &Action| action.script().is_some() && action.setup().uses.is_none();
     if !workflow.leaves().any(|action| has_script(action) || is_placeholder(action)) {
         errors
             .add(&field.pointer, "`interpreter` applies to the steps with `script`, and this task has none");

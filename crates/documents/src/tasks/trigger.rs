@@ -7,8 +7,9 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::deadline::Deadline;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{AWAITED_PER_TASK_MAX, INTERVAL_MIN, SCHEDULES_MAX, SPAN_MAX};
-use escapement_domain::schedule::{DateRules, EXPRESSION_BYTES_MAX, LocalClock, RULE_BYTES_MAX, Schedule};
-use escapement_domain::task::trigger as domain;
+use escapement_domain::schedule::{EXPRESSION_BYTES_MAX, LocalClock, RULE_BYTES_MAX, Schedule};
+use escapement_domain::task::sealed::Sealed;
+use escapement_domain::task::trigger::{self as domain, TriggerOptions};
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::duration;
 use escapement_formats::json::{
@@ -20,8 +21,7 @@ use utoipa::ToSchema;
 
 use super::dates::{BusinessDays, JoinKey, UTC};
 use super::enums::{AfterCondition, Fold, Gap, IfPast, Syntax};
-use super::expression::FILTER_KEY;
-use super::{Purpose, TaskNames, ValidationContext, dates, inputs, predecessors, trigger_values};
+use super::{Purpose, TaskNames, ValidationContext, dates, inputs, predecessors};
 
 const AVAILABLE: [&str; 9] =
     ["cron", "interval", "once", "event", "after", "manual", "rrule", "timer", "schedules"];
@@ -180,12 +180,37 @@ request_body! {
     }
 }
 
-impl From<domain::Trigger> for Trigger {
+/// A trigger with the fields that a document has inside it, and a definition beside it.
+#[derive(Debug)]
+pub struct TriggerWithOptions {
+    pub(super) trigger: domain::Trigger,
+    /// The options of each part. Missing ones have their defaults.
+    pub(super) options: Vec<TriggerOptions>,
+}
+
+impl From<domain::Trigger> for TriggerWithOptions {
     fn from(trigger: domain::Trigger) -> Self {
-        let (trigger, parameters, dates) = match trigger_values::unpaired(&trigger) {
-            Some((trigger, values, dates)) => (trigger.clone(), values.and_then(|it| json::raw(it)), dates),
-            None => (trigger, None, DateRules::NONE),
-        };
+        Self { options: vec![TriggerOptions::default(); trigger.parts().len()], trigger }
+    }
+}
+
+impl TriggerWithOptions {
+    /// The trigger that was just read, and its options if a definition must store them.
+    pub(super) fn into_stored(self) -> (domain::Trigger, Vec<TriggerOptions>) {
+        let Self { trigger, options } = self;
+        // The options also keep a list with events from nodes that would not listen to them.
+        let lists_event = matches!(trigger, domain::Trigger::Schedules { .. }) && trigger.event().is_some();
+        let is_needed = lists_event || options.iter().any(|part| part.filter.is_some());
+        (trigger, if is_needed { options } else { Vec::new() })
+    }
+}
+
+impl Trigger {
+    /// `options` are those of the trigger's parts.
+    fn of(trigger: domain::Trigger, options: &[TriggerOptions]) -> Self {
+        let TriggerOptions { filter: expression, parameters, dates } =
+            options.first().cloned().unwrap_or_default();
+        let parameters = parameters.as_ref().and_then(Sealed::text).and_then(json::raw);
         let business_days = dates.business_days.map(Into::into);
         let day_starts_at =
             (dates.day_starts_at > 0).then(|| Deadline::TimeOfDay(dates.day_starts_at).to_string());
@@ -207,8 +232,8 @@ impl From<domain::Trigger> for Trigger {
             domain::Trigger::Once { at, if_past } => {
                 Self::Once { at: at.to_string(), if_past: IfPast(if_past), parameters }
             }
-            domain::Trigger::Event { name, mut filter } => {
-                let expression = filter.remove(FILTER_KEY);
+            domain::Trigger::Event { name, filter } => {
+                let expression = expression.map(|expression| expression.text().to_owned());
                 let filter = filter.into_iter().filter_map(|(at, value)| Some((at, json::raw(&value)?)));
                 Self::Event { name, filter: filter.collect_tree(), expression, parameters }
             }
@@ -224,13 +249,15 @@ impl From<domain::Trigger> for Trigger {
             },
             domain::Trigger::Manual => Self::Manual,
             domain::Trigger::Schedules { schedules, .. } => {
-                let mut schedules = Vec::from_iter(schedules.into_iter().map(Self::from));
-                for part in &mut schedules {
-                    if let Self::After { timezone, .. } = part {
+                let mut parts = Vec::new();
+                for (position, part) in schedules.into_iter().enumerate() {
+                    let mut part = Self::of(part, options.get(position..=position).unwrap_or_default());
+                    if let Self::After { timezone, .. } = &mut part {
                         *timezone = None;
                     }
+                    parts.push(part);
                 }
-                Self::Schedules { schedules }
+                Self::Schedules { schedules: parts }
             }
             domain::Trigger::Timer { .. } => Self::Timer,
             domain::Trigger::Rrule { rule, start, timezone, dst, .. } => Self::Rrule {
@@ -246,9 +273,9 @@ impl From<domain::Trigger> for Trigger {
     }
 }
 
-impl Encode<domain::Trigger> for Trigger {
-    fn encode(trigger: &domain::Trigger) -> impl Serialize {
-        Self::from(trigger.clone())
+impl Encode<TriggerWithOptions> for Trigger {
+    fn encode(value: &TriggerWithOptions) -> impl Serialize {
+        Self::of(value.trigger.clone(), &value.options)
     }
 }
 
@@ -258,7 +285,7 @@ pub(super) fn read(
     context: &ValidationContext<'_>,
     names: &TaskNames,
     errors: &mut ValidationErrors,
-) -> Option<domain::Trigger> {
+) -> Option<TriggerWithOptions> {
     if field.node.shape() == Shape::List {
         return schedules(field, context, names, errors);
     }
@@ -266,18 +293,18 @@ pub(super) fn read(
     let kind = fields.required("type", errors)?;
     let name = kind.string(errors)?;
     let before = errors.len();
-    let trigger = match name.as_str() {
-        "cron" => cron(&mut fields, errors),
-        "rrule" => rrule(&mut fields, errors),
-        "interval" => interval(&mut fields, errors),
-        "once" => once(&mut fields, context, errors),
+    let parsed: Option<TriggerWithOptions> = match name.as_str() {
+        "cron" => cron(&mut fields, errors).map(Into::into),
+        "rrule" => rrule(&mut fields, errors).map(Into::into),
+        "interval" => interval(&mut fields, errors).map(Into::into),
+        "once" => once(&mut fields, context, errors).map(Into::into),
         "event" => inputs::event(&mut fields, errors),
-        "after" => after(&mut fields, names, errors),
+        "after" => after(&mut fields, names, errors).map(Into::into),
         "schedules" => {
             fields.required("schedules", errors).and_then(|list| schedules(&list, context, names, errors))
         }
-        "manual" => Some(domain::Trigger::Manual),
-        "timer" => Some(domain::Trigger::Timer { since: Since }),
+        "manual" => Some(domain::Trigger::Manual.into()),
+        "timer" => Some(domain::Trigger::Timer { since: Since }.into()),
         other => {
             kind.unknown(other, "a trigger", &AVAILABLE, errors);
             return None;
@@ -290,8 +317,8 @@ pub(super) fn read(
     // `dates` reads these.
     dates::fields_of(&name).iter().for_each(|field| drop(fields.take(field)));
     fields.finish(&format!("a trigger of type {name}"), errors);
-    let trigger = trigger.filter(|_| errors.len() == before)?;
-    compiled(&trigger, field, context, errors).then_some(trigger)
+    let parsed = parsed.filter(|_| errors.len() == before)?;
+    compiled(&parsed.trigger, field, context, errors).then_some(parsed)
 }
 
 fn schedules(
@@ -299,18 +326,18 @@ fn schedules(
     context: &ValidationContext<'_>,
     names: &TaskNames,
     errors: &mut ValidationErrors,
-) -> Option<domain::Trigger> {
+) -> Option<TriggerWithOptions> {
     let (elements, before) = (list.elements_up_to(SCHEDULES_MAX, "schedules", errors)?, errors.len());
     if elements.is_empty() {
         errors.add(&list.pointer, "at least one schedule is required");
     }
     let is_alone = elements.len() == 1;
     let mut has_after = false;
-    let mut schedules = Vec::new();
+    let mut parts = Vec::new();
     for element in elements {
         match element.node.field("type").and_then(Node::string).as_deref() {
             Some("cron" | "rrule" | "interval" | "event") => {
-                schedules.extend(read(&element, context, names, errors))
+                parts.extend(read(&element, context, names, errors))
             }
             Some("after") if is_alone => {
                 errors.add(&element.pointer, "`after` is the only trigger, so write it without a list");
@@ -321,7 +348,7 @@ fn schedules(
             ),
             Some("after") => {
                 has_after = true;
-                schedules.extend(read(&element, context, names, errors));
+                parts.extend(read(&element, context, names, errors));
                 dates::check_listed_after(&element, errors);
             }
             Some("manual") => errors.add(&element.pointer, "a trigger in a list cannot be `manual`; remove it, because every task can be started manually"),
@@ -331,7 +358,11 @@ fn schedules(
             ),
         }
     }
-    (errors.len() == before).then_some(domain::Trigger::Schedules { schedules, since: Since })
+
+    let (schedules, options): (_, Vec<_>) =
+        parts.into_iter().map(|part| (part.trigger, part.options)).unzip();
+    let trigger = domain::Trigger::Schedules { schedules, since: Since };
+    (errors.len() == before).then(|| TriggerWithOptions { trigger, options: options.concat() })
 }
 
 fn cron(fields: &mut Fields<'_>, errors: &mut ValidationErrors) -> Option<domain::Trigger> {

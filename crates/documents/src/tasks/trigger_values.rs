@@ -1,84 +1,16 @@
-//! The `parameters` of schedules and events, and the other fields of a trigger that a definition has in its extension.
-//!
-//! The released type of `TaskDefinition::trigger` has no such fields. For serialization, a trigger that has some is
-//! therefore paired with an event without a name, which no client can write. Invariant: no definition has such a pair.
+//! The `parameters` of schedules and events: the values that a trigger gives its task.
 
-use std::collections::BTreeMap;
-
-use escapement_domain::codec::Since;
-use escapement_domain::extension::TriggerExtension;
 use escapement_domain::limits::PARAMETER_VALUES_BYTES_MAX;
-use escapement_domain::schedule::DateRules;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::task::parameters::by_name;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::trigger::Trigger;
+use escapement_domain::task::trigger::{Trigger, TriggerOptions};
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::{Field, Shape, ValidationErrors};
 
-use super::expression::{FILTER_KEY, take_filter};
 use super::{coincidence, given_values, literal_braces};
 
 const VALUES_KEY: &str = "parameters";
-const DATES_KEY: &str = "dates";
-
-fn parts_mut(trigger: &mut Trigger) -> &mut [Trigger] {
-    match trigger {
-        Trigger::Schedules { schedules, .. } => schedules,
-        _ => std::slice::from_mut(trigger),
-    }
-}
-
-/// Moves the expressions from a trigger that was just read into its definition.
-pub(super) fn store_filters(definition: &mut Definition) {
-    // The extension also keeps a list with events from nodes that would not listen to them.
-    let mut is_needed =
-        matches!(definition.trigger, Trigger::Schedules { .. }) && definition.trigger.event().is_some();
-    let mut triggers = Vec::new();
-    for part in parts_mut(&mut definition.trigger) {
-        let mut extension = TriggerExtension::default();
-        extension.filter = take_filter(part);
-        is_needed |= extension.filter.is_some();
-        triggers.push(extension);
-    }
-
-    if is_needed {
-        definition.extension.change(|extension| extension.triggers = triggers);
-    }
-}
-
-/// The trigger for the document of a definition.
-pub(super) fn for_document(definition: &Definition) -> Trigger {
-    let mut trigger = definition.trigger.clone();
-    for (part, extension) in parts_mut(&mut trigger).iter_mut().zip(&definition.extension.triggers) {
-        if let Trigger::Event { filter, .. } = part
-            && let Some(expression) = &extension.filter
-        {
-            filter.insert(FILTER_KEY.into(), expression.text().into());
-        }
-
-        let mut filter = BTreeMap::new();
-        filter.extend(
-            extension.parameters.as_ref().and_then(Sealed::text).map(|it| (VALUES_KEY.into(), it.into())),
-        );
-        if extension.dates != DateRules::NONE {
-            filter.extend(serde_json::to_string(&extension.dates).ok().map(|it| (DATES_KEY.into(), it)));
-        }
-        if !filter.is_empty() {
-            let schedules = vec![part.clone(), Trigger::Event { name: String::new(), filter }];
-            *part = Trigger::Schedules { schedules, since: Since };
-        }
-    }
-    trigger
-}
-
-/// The trigger, the values and the date rules of a pair that [`for_document`] has made.
-pub(super) fn unpaired(pair: &Trigger) -> Option<(&Trigger, Option<&String>, DateRules)> {
-    let [trigger, Trigger::Event { name, filter }] = pair.parts() else { return None };
-    let dates = filter.get(DATES_KEY).and_then(|dates| serde_json::from_str(dates).ok());
-    name.is_empty().then(|| (trigger, filter.get(VALUES_KEY), dates.unwrap_or_default()))
-}
 
 /// The parts of a valid trigger as they were written.
 pub(super) fn written_parts<'a>(task: &Field<'a>, errors: &mut ValidationErrors) -> Option<Vec<Field<'a>>> {
@@ -121,10 +53,8 @@ pub(super) fn read(
             Ok(Some(values)) => {
                 let values =
                     literal_braces::read_trigger_values(values, &part.pointer_to(VALUES_KEY), errors);
-                definition.extension.change(|extension| {
-                    extension.triggers.resize(parts.len(), TriggerExtension::default());
-                    extension.triggers[position].parameters = Some(values);
-                });
+                definition.trigger_options.resize(parts.len(), TriggerOptions::default());
+                definition.trigger_options[position].parameters = Some(values);
             }
             Err(invalid) => {
                 for error in invalid {
@@ -150,8 +80,8 @@ fn check_complete(
     errors: &mut ValidationErrors,
 ) {
     let before = errors.len();
-    for ((part, extension), written) in definition.triggers().zip(parts) {
-        let given = by_name(extension.parameters.as_ref());
+    for ((part, options), written) in definition.triggers().zip(parts) {
+        let given = by_name(options.parameters.as_ref());
         let lacks_event = part.event().is_none() && definition.trigger.event().is_some();
         let lacks_tasks = part.awaited().is_empty() && !definition.trigger.awaited().is_empty();
         for (name, parameter) in &definition.parameters {

@@ -25,7 +25,7 @@ type Comparison = (String, String, bool);
 
 /// The pointers of a step's condition, or its expression if that is a single `==` or `!=`.
 fn comparisons(step: &Step) -> Vec<Comparison> {
-    let Some(expression) = &step.extension.expression else {
+    let Some(expression) = &step.options.expression else {
         return step
             .condition
             .iter()
@@ -47,7 +47,7 @@ fn contradict((pointer, value, is_equal): &Comparison, other: &Comparison) -> bo
 
 pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
     let is_plain = |step: &Step| {
-        step.when != When::Failed && step.condition.is_empty() && step.extension.expression.is_none()
+        step.when != When::Failed && step.condition.is_empty() && step.options.expression.is_none()
     };
     if definition.action.steps().iter().all(is_plain) {
         return;
@@ -61,9 +61,9 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
             let is_required =
                 |other: &usize| is_approval(other) && !plan.steps[*other].is_conditional_approval();
             own.succeeded.extend(planned.ancestors.iter().copied().filter(is_required));
-            let must_succeed = |need: &&usize| !plan.steps[**need].step.extension.allows_failure;
+            let must_succeed = |need: &&usize| !plan.steps[**need].step.options.allows_failure;
             match step.when {
-                When::Succeeded if step.extension.is_join => {}
+                When::Succeeded if step.options.is_join => {}
                 When::Succeeded => own.succeeded.extend(planned.needs.iter().filter(must_succeed)),
                 When::Failed => drop(own.unsuccessful.insert(planned.needs.clone())),
                 When::Always => {}
@@ -80,7 +80,7 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
         own.comparisons.extend(comparisons(step));
 
         // A step that has an allowed failure has run too.
-        let is_strict = step.when == When::Succeeded && !step.extension.is_join && !step.is_finally;
+        let is_strict = step.when == When::Succeeded && !step.options.is_join && !step.is_finally;
         let have_run: BTreeSet<usize> =
             own.succeeded.iter().chain(planned.needs.iter().filter(|_| is_strict)).copied().collect();
         let mut differing = None;

@@ -254,7 +254,7 @@ pub(super) fn check_step(step: &Step, field: &Field<'_>, errors: &mut Validation
         ("retry", step.retry.is_some(), "leave it out"),
         ("poll", field.has("poll"), "leave it out"),
         ("hosts", step.hosts.is_some(), "leave it out"),
-        ("split", step.extension.split.is_some(), "leave it out"),
+        ("split", step.options.split.is_some(), "leave it out"),
         ("resources", !step.resources.is_empty(), "put them on the workflow to hold them while it waits"),
     ];
     if field.has("wait") {
@@ -268,8 +268,8 @@ pub(super) fn check_step(step: &Step, field: &Field<'_>, errors: &mut Validation
         _ if !field.has("poll") => return,
         None => "`poll` repeats a script or an action, and not an approval or a call",
         Some(_) if step.retry.is_some() => "`poll` repeats the step itself, so the step cannot have `retry`",
-        Some(_) if step.extension.split.is_some() => "the shards of `split` cannot be polled",
-        Some(action) if action.extension().reboots => "a step that reboots its host is never repeated",
+        Some(_) if step.options.split.is_some() => "the shards of `split` cannot be polled",
+        Some(action) if action.setup().reboots => "a step that reboots its host is never repeated",
         Some(action) if copies_unfinished_files(action) => {
             "`copy` would take a file whose upload has only begun; give it `stable_for`, such as `1m`, or `0s` if files appear complete"
         }
@@ -279,7 +279,7 @@ pub(super) fn check_step(step: &Step, field: &Field<'_>, errors: &mut Validation
 }
 
 fn copies_unfinished_files(action: &Action) -> bool {
-    action.extension().uses.as_deref() == Some("copy")
+    action.setup().uses.as_deref() == Some("copy")
         && action.env().and_then(|env| env.get("INPUT_STABLE_FOR")).is_some_and(String::is_empty)
 }
 
@@ -292,7 +292,7 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
         // `check_step` refuses a poll without an action.
         if step.poll().is_some()
             && step.action().is_some()
-            && step.extension.delivery.unwrap_or(definition.delivery) == Delivery::AtMostOnce
+            && step.options.delivery.unwrap_or(definition.delivery) == Delivery::AtMostOnce
         {
             errors.add(
                 format!("{place}/poll"),

@@ -77,7 +77,7 @@ fn of_deadline(definition: &Definition) -> Option<String> {
 
 /// Returns why an attempt would fail on this node, if this node is allowed to run the program.
 fn of_program(action: &ProcessAction, place: &str, tenant: &str, rules: &ProcessRules) -> Option<String> {
-    let is_name = action.extension.script.is_some() && !action.program.starts_with('/');
+    let is_name = action.setup.script.is_some() && !action.program.starts_with('/');
     if !is_name {
         rules.policy.check(&action.program).ok()?;
     }

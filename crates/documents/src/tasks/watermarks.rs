@@ -10,7 +10,7 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
     if definition.parameters.values().all(|parameter| parameter.previous_pointer().is_none()) {
         return;
     }
-    definition.extension.change(|extension| extension.reads_previous = true);
+    definition.reads_previous = true;
 
     let mut steps = Vec::new();
     for step in definition.action.steps() {
@@ -57,7 +57,7 @@ pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut 
 
 /// Refuses triggers with different values, because the runs for one region would continue where those for another have stopped.
 pub(super) fn check_triggers(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
-    if !definition.extension.reads_previous {
+    if !definition.reads_previous {
         return;
     }
     let selections = Vec::from_iter(definition.triggers().map(|(_, trigger)| {

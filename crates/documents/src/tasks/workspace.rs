@@ -49,7 +49,7 @@ impl TaskWorkspace {
     /// The options of the checkout are in the actions, because [`Workspace`] is released.
     pub(super) fn of(task: &TaskDefinition) -> Option<Self> {
         let Workspace { git, reference, token, depth, .. } = task.workspace.clone()?;
-        let options = task.action.leaves().find_map(|action| action.extension().checkout.as_deref());
+        let options = task.action.leaves().find_map(|action| action.setup().checkout.as_deref());
         let CheckoutOptions { lfs, submodules, ssh_key, known_hosts } = options.cloned().unwrap_or_default();
         Some(Self { git, r#ref: reference, token, ssh_key, known_hosts, lfs, submodules, depth })
     }
@@ -86,12 +86,13 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<W
         );
     }
 
-    let mut workspace = Workspace::default();
-    workspace.git = written.git;
-    workspace.reference = written.r#ref;
-    workspace.token = written.token;
-    workspace.depth = written.depth;
-    Some(workspace)
+    Some(Workspace {
+        git: written.git,
+        reference: written.r#ref,
+        token: written.token,
+        depth: written.depth,
+        ..Workspace::default()
+    })
 }
 
 /// The rest of a task's `workspace`, whose errors [`read`] has reported.
@@ -162,9 +163,9 @@ pub(super) fn inherit(
     workspace.is_local = context.rules.files.workspaces.is_some();
     let mut give = |action: &mut Action, is_shared: bool| {
         workspace.is_shared = is_shared;
-        action.change_extension(|extension| {
-            extension.workspace = Some(workspace.clone());
-            extension.checkout.clone_from(&checkout);
+        action.change_setup(|setup| {
+            setup.workspace = Some(workspace.clone());
+            setup.checkout.clone_from(&checkout);
         });
     };
 
@@ -172,9 +173,9 @@ pub(super) fn inherit(
     let Action::Workflow { steps, .. } = &mut definition.action else {
         return give(&mut definition.action, is_on_one_host);
     };
-    for step in steps.iter_mut().filter(|step| step.extension.workspace != WorkspaceUse::None) {
+    for step in steps.iter_mut().filter(|step| step.options.workspace != WorkspaceUse::None) {
         if let StepWork::Action(action) = &mut step.work {
-            give(action, step.extension.workspace == WorkspaceUse::Shared);
+            give(action, step.options.workspace == WorkspaceUse::Shared);
         }
     }
 }
@@ -187,10 +188,10 @@ pub(super) fn check(
     errors: &mut ValidationErrors,
 ) {
     let steps = placed_steps(task, definition.action.steps());
-    for (place, step) in steps.iter().filter(|(_, step)| step.extension.workspace != WorkspaceUse::Shared) {
+    for (place, step) in steps.iter().filter(|(_, step)| step.options.workspace != WorkspaceUse::Shared) {
         let detail = if definition.workspace().is_none() {
             "this applies only in a task with `workspace`"
-        } else if step.extension.workspace == WorkspaceUse::Own && step.workspace().is_none() {
+        } else if step.options.workspace == WorkspaceUse::Own && step.workspace().is_none() {
             "only a script, a program or a container has a directory"
         } else {
             continue;
@@ -204,7 +205,7 @@ pub(super) fn check(
         {
             errors.add(format!("{}{place}/directory", task.pointer), super::program::directory_error(path));
         }
-        let relative = action.extension().path.iter().find(|path| !path.starts_with(['/', '~']));
+        let relative = action.setup().path.iter().find(|path| !path.starts_with(['/', '~']));
         if let Some(path) = relative.filter(|_| definition.workspace().is_none()) {
             errors.add(format!("{}{place}/path", task.pointer), super::program::directory_error(path));
         }
@@ -274,7 +275,7 @@ fn conflict(definition: &Definition, step: &Step, first: Option<&Step>) -> Optio
     if step.workspace().is_some() && is_kubernetes_job(step.action()?) {
         return Some("a Kubernetes Job cannot have a workspace; give this step `workspace: none`".into());
     }
-    if step.workspace().is_some() && step.action()?.extension().reboots {
+    if step.workspace().is_some() && step.action()?.setup().reboots {
         return Some("a step with `reboots` cannot have a workspace; give it `workspace: none`".into());
     }
 

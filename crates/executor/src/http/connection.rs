@@ -69,6 +69,7 @@ impl Connection {
     }
 
     /// Sends a request and waits for the response head. The error returns the request if none of it was sent.
+    #[expect(clippy::result_large_err, reason = "a response is as large")]
     pub(super) async fn send(
         &mut self,
         target: &Target,

@@ -82,9 +82,9 @@ fn tls(authorities: Option<&Path>) -> Result<ClientConfig, ExecutorError> {
         // A machine without certificates can still call `http`; `https` then fails with the reason.
         tracing::warn!(errors = ?found.errors, "no usable system CA certificates: HTTPS requests will fail");
     }
-    // A crypto provider that is already installed works just as well.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    Ok(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+    let builder = ClientConfig::builder_with_provider(escapement_security::tls_provider());
+    let builder = builder.with_safe_default_protocol_versions().expect("the provider supports them");
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
 /// A TCP connector that enforces the egress rule.

@@ -69,7 +69,10 @@ impl Proxies {
     pub(super) fn new(route: &Route) -> Self {
         let url = |proxy: &Option<String>| proxy.clone().unwrap_or_default();
         let matcher = Matcher::builder().http(url(&route.http_proxy)).https(url(&route.https_proxy));
-        Self { matcher: Arc::new(matcher.no(route.no_proxy.clone()).build()), resolve: route.proxy_resolves }
+        Self {
+            matcher: Arc::new(matcher.no(route.no_proxy.clone()).build_lossy()),
+            resolve: route.proxy_resolves,
+        }
     }
 
     /// Whether the proxies resolve host names.

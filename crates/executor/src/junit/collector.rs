@@ -8,7 +8,7 @@ use std::io::Read;
 use std::sync::Arc;
 
 use escapement_domain::execution::cause::headline;
-use sha2::{Digest as _, Sha256};
+use escapement_domain::record::Hash;
 
 use super::results::{AttemptResults, CaseResult, CaseStatus, PROBABLY_TODO};
 use super::suites::Runner;
@@ -345,7 +345,7 @@ fn bounded_name(name: String) -> String {
     if name.len() <= NAME_BYTES_MAX {
         return name;
     }
-    let digest = format!("{:x}", Sha256::digest(&name));
+    let digest = Hash::of(name.as_bytes()).to_string();
     format!("{}{}", truncated(&name, NAME_BYTES_MAX - 16), &digest[..16])
 }
 

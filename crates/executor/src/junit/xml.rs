@@ -108,9 +108,9 @@ fn encoding_of(head: &[u8]) -> Result<&'static Encoding, String> {
     let Ok(Event::Decl(declaration)) = Reader::from_reader(head).read_event() else { return Ok(UTF_8) };
     let Some(Ok(label)) = declaration.encoding() else { return Ok(UTF_8) };
     // A declaration that is readable as ASCII is not UTF-16, whatever it says.
-    Encoding::for_label_no_replacement(&label)
+    Encoding::for_label_no_replacement(label.as_bytes())
         .map(Encoding::output_encoding)
-        .ok_or_else(|| format!("the encoding `{}` is not supported", label.escape_ascii()))
+        .ok_or_else(|| format!("the encoding `{}` is not supported", label.escape_default()))
 }
 
 /// The position in a report.
@@ -149,8 +149,8 @@ impl Document {
             }
             Event::Text(text) => self.append(text),
             Event::CData(text) => self.append(text),
-            Event::GeneralRef(reference) => self.append(resolved(reference).as_bytes()),
-            Event::DocType(declaration) if declaration.windows(8).any(|word| word == b"<!ENTITY") => {
+            Event::GeneralRef(reference) => self.append(&resolved(reference)),
+            Event::DocType(declaration) if declaration.contains("<!ENTITY") => {
                 return Err("it declares XML entities, which are not supported".into());
             }
             _ => {}
@@ -165,9 +165,9 @@ impl Document {
         }
         let name = element.local_name();
         match (&mut self.case, name.as_ref()) {
-            (None, b"testsuites" | b"testsuite") => {
+            (None, "testsuites" | "testsuite") => {
                 self.has_root = true;
-                let position = |name: &[u8]| {
+                let position = |name: &str| {
                     element
                         .attributes()
                         .with_checks(false)
@@ -175,7 +175,7 @@ impl Document {
                         .position(|it| it.key.as_ref() == name)
                 };
                 let is_playwright_style =
-                    position(b"errors").is_none_or(|errors| Some(errors) > position(b"time"));
+                    position("errors").is_none_or(|errors| Some(errors) > position("time"));
                 self.suites.open(
                     self.depth,
                     attributes(element, ATTRIBUTES).unwrap_or_default(),
@@ -185,11 +185,11 @@ impl Document {
             (None, _) if self.depth == 1 => {
                 return Err("it is not JUnit XML: the root element is not testsuites or testsuite".into());
             }
-            (None, b"testcase") => self.case = Some((self.depth, entry(element, &self.suites)?)),
-            (None, b"property") if attributes(element, ["name"]).is_ok_and(|[name]| name == "go.version") => {
+            (None, "testcase") => self.case = Some((self.depth, entry(element, &self.suites)?)),
+            (None, "property") if attributes(element, ["name"]).is_ok_and(|[name]| name == "go.version") => {
                 self.suites.mark_as_go();
             }
-            (None, b"failure" | b"error") => {
+            (None, "failure" | "error") => {
                 if let Some(suite) = self.suites.name_at(self.depth - 1) {
                     self.case = Some((self.depth, suite_failure(suite, element, &self.suites)?));
                     self.is_in_suite_failure = true;
@@ -197,14 +197,14 @@ impl Document {
             }
             (Some((at, entry)), child) if *at + 1 == self.depth => {
                 let status = match child {
-                    b"failure" | b"error" => Some(CaseStatus::Failed),
+                    "failure" | "error" => Some(CaseStatus::Failed),
                     // Surefire and nextest write these for a case that passed when they repeated it.
-                    b"flakyFailure" | b"flakyError" => Some(CaseStatus::Flaky),
-                    b"skipped" => Some(CaseStatus::Skipped),
+                    "flakyFailure" | "flakyError" => Some(CaseStatus::Flaky),
+                    "skipped" => Some(CaseStatus::Skipped),
                     _ => None,
                 };
                 // Node.js reports the failure of a `todo` beside its `skipped`.
-                let is_todo = child == b"skipped" && attributes(element, ["type"])?[0] == "todo";
+                let is_todo = child == "skipped" && attributes(element, ["type"])?[0] == "todo";
                 let is_first = entry.summary.is_empty() && entry.text.is_empty();
                 let decides = |status: &CaseStatus| {
                     entry.status == CaseStatus::Passed
@@ -220,7 +220,7 @@ impl Document {
                 }
             }
             // jest-junit can be configured to write Jest's own status.
-            (Some((_, entry)), b"property") => {
+            (Some((_, entry)), "property") => {
                 let [name, value] = attributes(element, ["name", "value"]).unwrap_or_default();
                 if name == "status"
                     && value == "todo"
@@ -231,17 +231,16 @@ impl Document {
                 }
             }
             // Captured output follows the text of a repeated run.
-            (Some(_), b"system-out" | b"system-err") => self.is_in_cause = false,
+            (Some(_), "system-out" | "system-err") => self.is_in_cause = false,
             _ => {}
         }
         Ok(())
     }
 
-    fn append(&mut self, bytes: &[u8]) {
+    fn append(&mut self, text: &str) {
         let Some((at, entry)) = &mut self.case else { return };
         let is_cause = self.is_in_suite_failure || (self.is_in_cause && self.depth > *at);
         if is_cause && entry.text.len() < TEXT_BYTES_MAX {
-            let text = String::from_utf8_lossy(bytes);
             entry.text.push_str(&text[..text.ceil_char_boundary(TEXT_BYTES_MAX - entry.text.len())]);
         }
     }
@@ -322,10 +321,10 @@ fn attributes<const N: usize>(element: &BytesStart<'_>, names: [&str; N]) -> Res
     let mut values = [const { String::new() }; N];
     for attribute in element.attributes().with_checks(false) {
         let attribute = attribute.map_err(|error| format!("invalid XML: {error}"))?;
-        if let Some(index) = names.iter().position(|name| name.as_bytes() == attribute.key.as_ref()) {
+        if let Some(index) = names.iter().position(|name| *name == attribute.key.as_ref()) {
             // An unknown reference stays as it was written.
             let value = attribute.normalized_value(XmlVersion::Implicit1_0);
-            values[index] = value.unwrap_or_else(|_| String::from_utf8_lossy(&attribute.value)).into_owned();
+            values[index] = value.unwrap_or_else(|_| attribute.value.clone()).into_owned();
         }
     }
     Ok(values)
@@ -336,8 +335,8 @@ fn resolved(reference: &BytesRef<'_>) -> String {
     if let Ok(Some(character)) = reference.resolve_char_ref() {
         return character.into();
     }
-    let name = String::from_utf8_lossy(reference);
-    resolve_xml_entity(&name).map_or_else(|| format!("&{name};"), str::to_owned)
+    let name: &str = reference;
+    resolve_xml_entity(name).map_or_else(|| format!("&{name};"), str::to_owned)
 }
 
 /// Converts seconds to milliseconds. Surefire groups thousands with commas; other writers use a decimal comma.

@@ -147,7 +147,7 @@ impl<'a> Checkout<'a> {
     }
 
     fn options(&self) -> CheckoutOptions {
-        self.job.order.action.extension().checkout.as_deref().cloned().unwrap_or_default()
+        self.job.order.action.setup().checkout.as_deref().cloned().unwrap_or_default()
     }
 
     async fn fetch_submodules(&self) -> Result<(), AttemptEnd> {

@@ -61,7 +61,7 @@ impl Written {
             Some(GuardianMessage::Result(text)) => self.read_result(text, order, transcript),
             // The user has not written the lines of a standard step.
             Some(GuardianMessage::FailedLine(line)) => {
-                let is_own = order.action.extension().uses.as_ref().is_none_or(|uses| uses.contains('/'));
+                let is_own = order.action.setup().uses.as_ref().is_none_or(|uses| uses.contains('/'));
                 self.failed_line = is_own.then_some(line);
             }
             last => return ControlFlow::Break(last),
@@ -92,7 +92,7 @@ impl Written {
         order: &AttemptOrder,
     ) {
         // The output of a program that has failed may end anywhere, also in the middle of a secret.
-        if !order.action.extension().has_stdout_result || !matches!(last, Some(GuardianMessage::Exited(0))) {
+        if !order.action.setup().has_stdout_result || !matches!(last, Some(GuardianMessage::Exited(0))) {
             return;
         }
 
@@ -104,7 +104,7 @@ impl Written {
     }
 
     fn read_result(&mut self, text: String, order: &AttemptOrder, transcript: &Transcript) {
-        if order.action.extension().has_stdout_result {
+        if order.action.setup().has_stdout_result {
             return transcript.system("the result file is not read, because the action has `result: stdout`");
         }
 

@@ -76,7 +76,7 @@ pub(crate) fn own_variables(order: &AttemptOrder, directory: &Path) -> BTreeMap<
     if matches!(order.action, Action::Container(..)) && order.action.script().is_some() {
         environment.insert(TEMP_VARIABLE.into(), "/tmp".into());
     }
-    if order.action.extension().uses.is_some() {
+    if order.action.setup().uses.is_some() {
         environment.insert("ESCAPEMENT_RESULT_BYTES_MAX".into(), order.result_bytes_max.to_string());
         let names = order.action.env().into_iter().flatten().map(|(name, _)| name.as_str());
         let names = names.filter(|name| !name.starts_with("ESCAPEMENT_") && !name.starts_with(INPUT_PREFIX));

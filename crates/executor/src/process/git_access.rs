@@ -34,7 +34,7 @@ pub(super) fn add_variables(action: &Action, path: &Path, variables: &mut BTreeM
     let Some(url) = &workspace.git else { return };
 
     // A host may have the filters of LFS in its own configuration.
-    if action.extension().checkout.as_ref().is_some_and(|it| it.lfs == Some(false)) {
+    if action.setup().checkout.as_ref().is_some_and(|it| it.lfs == Some(false)) {
         variables.insert("GIT_LFS_SKIP_SMUDGE".into(), "1".into());
     }
 
@@ -55,8 +55,7 @@ pub(super) fn add_variables(action: &Action, path: &Path, variables: &mut BTreeM
             settings.push((format!("credential.{scheme}://{host}.{key}"), value.to_owned()));
         }
         // Submodules are often written for SSH.
-        if workspace.is_set_up && action.extension().checkout.as_ref().is_some_and(|it| it.ssh_key.is_none())
-        {
+        if workspace.is_set_up && action.setup().checkout.as_ref().is_some_and(|it| it.ssh_key.is_none()) {
             let name = host.split(':').next().unwrap_or_default();
             settings.push((format!("url.{scheme}://{host}/.insteadOf"), format!("git@{name}:")));
         }
@@ -80,8 +79,8 @@ pub(super) fn add_ssh_command(
     seen_as: &Path,
     launch: &mut Launch,
 ) -> io::Result<()> {
-    let has_git = action.extension.workspace.as_ref().is_some_and(|workspace| workspace.git.is_some());
-    let Some(checkout) = action.extension.checkout.as_ref().filter(|_| has_git) else { return Ok(()) };
+    let has_git = action.setup.workspace.as_ref().is_some_and(|workspace| workspace.git.is_some());
+    let Some(checkout) = action.setup.checkout.as_ref().filter(|_| has_git) else { return Ok(()) };
 
     let mut options = String::new();
     for (content, name, option, others) in [

@@ -64,7 +64,7 @@ impl<'a> Program<'a> {
             Action::Process(action) => {
                 let program = if action.is_built_in_step() {
                     rules.policy.check_built_in_steps().map(|()| SELF_EXE.to_owned())?
-                } else if action.extension.script.is_some() || is_set_up(order) {
+                } else if action.setup.script.is_some() || is_set_up(order) {
                     let own_path = action.env.get("PATH").map(String::as_str);
                     script::find_interpreter(
                         action.started_program(),
@@ -78,7 +78,7 @@ impl<'a> Program<'a> {
                 rules.enforceable.clone()?;
                 let mut variables = action.env.keys().filter(|name| !name.starts_with("ESCAPEMENT_"));
                 variables.try_for_each(|name| rules.env_deny.check(name))?;
-                action.extension.path.first().map_or(Ok(()), |_| rules.env_deny.check("PATH"))?;
+                action.setup.path.first().map_or(Ok(()), |_| rules.env_deny.check("PATH"))?;
                 (Work::Process(action, program), rules.identities.of(&order.tenant, action.user.as_deref())?)
             }
             Action::Container(action, _) => {
@@ -152,11 +152,11 @@ impl<'a> Program<'a> {
             transcript.system("this host's execution.sandbox denies access to whatever it does not list");
         }
         if let (Work::Process(action, _), Some(GuardianMessage::Exited(NOT_FOUND))) = (&self.work, last)
-            && action.extension.script.is_some()
+            && action.setup.script.is_some()
         {
             transcript.system(transcript.mask().text(format!(
                 "the script started with PATH={}{}; the task's `path` and the host's `execution.path` add directories",
-                action.extension.path.iter().flat_map(|directory| [directory, ":"]).collect::<String>(),
+                action.setup.path.iter().flat_map(|directory| [directory, ":"]).collect::<String>(),
                 self.script_path(action)
             )));
         }
@@ -169,7 +169,7 @@ impl<'a> Program<'a> {
         action: &ProcessAction,
         seen_as: &Path,
     ) -> io::Result<()> {
-        let is_script = action.extension.script.is_some();
+        let is_script = action.setup.script.is_some();
         let is_confined = launch.files.sandbox.is_some();
         if !is_script && !is_confined {
             return Ok(());
@@ -252,7 +252,7 @@ impl<'a> Program<'a> {
 
         launch.env = environment(self.order, action, &self.identity.account, seen_as, &launch.files);
         self.add_temp_directory(launch, action, seen_as)?;
-        if action.extension.script.is_some() {
+        if action.setup.script.is_some() {
             launch.env.insert("PATH".into(), self.script_path(action));
         }
         self.workspace.iter().for_each(|path| add_variables(&self.order.action, path, &mut launch.env));
@@ -263,7 +263,7 @@ impl<'a> Program<'a> {
         }
         add_stable_variables(launch);
 
-        let mut first = search_path(&action.extension.path, &launch.env);
+        let mut first = search_path(&action.setup.path, &launch.env);
         if splitter::is_offered(&self.order.action) {
             launch.env.insert(SCRIPT_VARIABLE.into(), splitter::write_script(self.directory, seen_as)?);
             first.insert_str(0, &format!("{}:", splitter::channel(seen_as).display()));
@@ -275,14 +275,14 @@ impl<'a> Program<'a> {
             launch.args.extend(["-c", r#"exec "$0" "$@""#, &action.program].map(String::from));
         }
         launch.args.extend_from_slice(&action.args);
-        if let Some(step) = action.extension.script.as_ref().filter(|script| script.is_built_in()) {
+        if let Some(step) = action.setup.script.as_ref().filter(|script| script.is_built_in()) {
             launch.is_built_in_step = true;
             if self.workspace.is_none() && action.directory.is_none() && action.artifacts.is_empty() {
                 launch.env.insert("ESCAPEMENT_DISCARDS_FILES".into(), "true".into());
             }
             launch.args.extend([RUN_STEP.to_owned(), step.text.clone()]);
             launch.env.insert(JSON_INPUTS.into(), action.env.get(JSON_INPUTS).cloned().unwrap_or_default());
-        } else if let Some(script) = &action.extension.script {
+        } else if let Some(script) = &action.setup.script {
             if script.interpreter == InterpreterSource::Default {
                 launch.args.extend(script::BASH_OPTIONS.map(String::from));
             }

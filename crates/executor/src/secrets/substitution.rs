@@ -280,7 +280,7 @@ impl<'a> Substitution<'a> {
             return Err(refusal("a value cannot lead to `..`".into()));
         }
         if action.has_chosen_root() {
-            let has_workspace = action.extension.workspace.is_some();
+            let has_workspace = action.setup.workspace.is_some();
             if has_workspace && path.starts_with(['/', '~']) {
                 return Err(refusal(format!("`{written}` must be a path below the workspace")));
             }

@@ -147,7 +147,7 @@ fn secrets_are_substituted_in_exactly_the_texts_that_are_checked_for_them() {
         artifacts: list(),
         junit: some(),
         kill_grace: None,
-        extension: SparseBox::NONE,
+        setup: SparseBox::NONE,
     };
     let container = ContainerAction {
         command: list(),
@@ -161,7 +161,7 @@ fn secrets_are_substituted_in_exactly_the_texts_that_are_checked_for_them() {
     for mut action in
         [call("", ("A", ""), ""), Action::Process(process), Action::Container(container, Since), queue]
     {
-        action.change_extension(|it| it.workspace.get_or_insert_default().token = some());
+        action.change_setup(|it| it.workspace.get_or_insert_default().token = some());
         action.visit_texts("", &mut |text| *text.value = r#""{{secrets.a}}""#.into());
 
         let secrets: SecretSource = Arc::new(|_, _| Ok("value".to_owned()));
@@ -181,7 +181,7 @@ fn a_value_stays_below_the_written_part_of_a_directory() {
             directory: Some(written.into()),
             ..ProcessAction::new("/bin/ls")
         });
-        action.change_extension(|it| it.workspace = has_workspace.then(Default::default));
+        action.change_setup(|it| it.workspace = has_workspace.then(Default::default));
         match substituted(action, Some(json!({ "a": value }))) {
             Ok(Action::Process(process)) => process.directory,
             _ => None,
@@ -223,7 +223,7 @@ fn a_built_in_step_gets_the_type_of_a_value_that_is_exactly_one_reference() {
     ] {
         step.env.insert(name.into(), value.into());
     }
-    step.extension.change(|it| it.script = Some(Script::new("sql", InterpreterSource::BuiltIn(Since))));
+    step.setup.change(|it| it.script = Some(Script::new("sql", InterpreterSource::BuiltIn(Since))));
 
     let action = substituted(Action::Process(step), Some(json!({ "n": 7, "a": "7", "list": ["x"] })));
     let env = action.expect("substituted").env().cloned().expect("variables");

@@ -2,14 +2,10 @@
 //!
 //! Does not contain: their syntax, their encoding, or the references to secrets.
 
-use std::collections::BTreeMap;
-
 use escapement_domain::json::Json;
-use escapement_domain::task::action::HttpAction;
 use escapement_domain::template::child;
 pub use escapement_domain::template::{ValueReference, value_references};
 use escapement_formats::json::shown;
-use escapement_security::credentials::diverts_credentials;
 
 /// Maximum number of fields that an error lists.
 const LISTED_MAX: usize = 12;
@@ -34,10 +30,4 @@ pub(super) fn find<'a>(reference: ValueReference<'_>, document: &'a Json) -> Res
         })?;
     }
     Ok(value)
-}
-
-/// Whether a value is part of the host of a call that carries credentials, and so could divert them.
-#[must_use]
-pub fn chooses_credential_host(call: &HttpAction) -> bool {
-    diverts_credentials(call, &BTreeMap::new())
 }

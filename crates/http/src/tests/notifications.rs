@@ -1,6 +1,7 @@
 //! The notification API.
 
 use actix_web::http::Method;
+use escapement_service::notifications::DeliveryFailure;
 use serde_json::{Value, json};
 
 use super::{Api, ApiRequest, items};
@@ -38,7 +39,7 @@ async fn a_rejected_notification_reports_the_reason() {
     api.send_as_admin(put(&json!({ "channel": { "type": "email", "to": "ops@example.com" } })))
         .await
         .expect(201);
-    *api.node.messages.refuses.lock() = Some("no mail server is configured: set email.server");
+    *api.node.messages.refuses.lock() = Some(DeliveryFailure::no_mail_server());
     api.send_as_admin(ApiRequest::of(Method::POST, "/api/notifications/on-call/test")).await.subcode(
         502,
         "not_taken",

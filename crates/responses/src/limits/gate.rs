@@ -1,17 +1,15 @@
-//! Response types for pools, limits, circuit breakers and queues.
+//! Response types for pools, limits and circuit breakers.
 
 use std::collections::BTreeMap;
 
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::replica::placement::{self, ConcurrencyLimit};
 use escapement_formats::string_enum;
-use escapement_service::limits::gate_input::PoolCapacity;
-use escapement_service::{BreakerView, Caller, Claimant, GateView, QueueView, Service};
+use escapement_service::{BreakerView, Caller, Claimant, GateView, Service};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::OpenEnum;
-use crate::received::PoolCapacityFields;
 
 /// A pool: a limited resource of which each execution holds a share.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -20,7 +18,7 @@ pub struct Pool {
     /// The name, from the path.
     #[schema(example = "staging")]
     pub name: String,
-    #[serde(flatten, deserialize_with = "PoolCapacityFields::deserialize")]
+    #[serde(flatten)]
     pub capacity: PoolCapacity,
     /// The units in use. This can exceed the capacity after the capacity was lowered.
     pub held: u64,
@@ -38,9 +36,12 @@ pub struct Pool {
     pub updated_at: String,
 }
 
-/// Later fields of a [`Pool`] and of its definition. A client reads both from the same JSON object.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct PoolExtension {
+/// The capacity of a pool.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct PoolCapacity {
+    /// The number of units.
+    #[schema(minimum = 0, maximum = 1_000_000, example = 4)]
+    pub capacity: u32,
     /// Names, of which each holder gets one for itself. A request without them keeps them, and `[]` removes them. With
     /// them, `capacity` defaults to their number, and cannot exceed it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -48,32 +49,6 @@ pub struct PoolExtension {
     /// In responses: the execution that has each member in use.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub members_held: BTreeMap<String, String>,
-}
-
-/// A pool with all of its fields.
-#[derive(Debug, Serialize)]
-pub struct ExtendedPool {
-    #[serde(flatten)]
-    pool: Pool,
-    #[serde(flatten)]
-    extension: PoolExtension,
-}
-
-impl ExtendedPool {
-    /// Reads the members of a pool that the caller has read.
-    #[must_use]
-    pub fn of(service: &Service, caller: &Caller, view: GateView) -> Self {
-        let members = service.limit_service().members(caller, &view.gate);
-        let extension = PoolExtension {
-            members: members.all.iter().map(ToString::to_string).collect(),
-            members_held: members
-                .held
-                .iter()
-                .map(|(name, holder)| (name.to_string(), holder.to_string()))
-                .collect_tree(),
-        };
-        Self { pool: view.into(), extension }
-    }
 }
 
 /// An execution that holds, or waits for, a share of a pool or limit.
@@ -170,23 +145,6 @@ string_enum! {
     }
 }
 
-/// A queue.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub struct Queue {
-    /// The name.
-    pub name: String,
-    /// Whether the queue is paused and grants no leases.
-    pub paused: bool,
-    /// Whether the queue is paused and has no running attempts.
-    pub drained: bool,
-    /// The number of waiting executions.
-    pub waiting: usize,
-    /// The number of attempts held by workers.
-    pub running: usize,
-    /// The sum of `waiting` and `running`.
-    pub open: usize,
-}
-
 impl From<Claimant> for Holder {
     fn from(claimant: Claimant) -> Self {
         Self {
@@ -201,8 +159,12 @@ fn holders(claimants: Vec<Claimant>) -> Vec<Holder> {
     claimants.into_iter().map(Holder::from).collect()
 }
 
-impl From<GateView> for Pool {
-    fn from(view: GateView) -> Self {
+impl Pool {
+    /// Converts a pool that the caller has read, and adds its members.
+    #[must_use]
+    pub fn of(service: &Service, caller: &Caller, view: GateView) -> Self {
+        let members = service.limit_service().members(caller, &view.gate);
+        let held = members.held.iter().map(|(name, holder)| (name.to_string(), holder.to_string()));
         let name = match &view.gate {
             ConcurrencyLimit::Pool(name) | ConcurrencyLimit::Label(name) | ConcurrencyLimit::Queue(name) => {
                 name.to_string()
@@ -211,7 +173,11 @@ impl From<GateView> for Pool {
         };
         Self {
             name,
-            capacity: PoolCapacity { capacity: view.capacity },
+            capacity: PoolCapacity {
+                capacity: view.capacity,
+                members: members.all.iter().map(ToString::to_string).collect(),
+                members_held: held.collect_tree(),
+            },
             held: view.held,
             held_by: holders(view.holders),
             waiting: view.waiting,
@@ -261,19 +227,6 @@ impl From<BreakerView> for Breaker {
             probe: view.probe().map(|execution| execution.to_string()),
             changed_at: view.changed_at.map(|instant| instant.to_string()),
             waiting: view.waiting,
-        }
-    }
-}
-
-impl From<QueueView> for Queue {
-    fn from(view: QueueView) -> Self {
-        Self {
-            name: view.name.to_string(),
-            paused: view.paused,
-            drained: view.paused && view.running == 0,
-            waiting: view.waiting,
-            running: view.running,
-            open: view.waiting + view.running,
         }
     }
 }

@@ -1,30 +1,55 @@
-//! The fields that a queue's response has gained since release 0.3.0, whose [`Queue`] cannot grow.
+//! Response types for queues.
 
 use escapement_domain::replica::queue_counts::{QueueMetrics, Traffic};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_service::{QueueDetails, QueueView};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::gate::Queue;
-
-/// Later fields of a [`Queue`].
-#[derive(Debug, Serialize, ToSchema)]
-pub struct QueueExtension {
+/// A queue.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct Queue {
+    /// The name.
+    pub name: String,
+    /// Whether the queue is paused and grants no leases.
+    pub paused: bool,
+    /// Whether the queue is paused and has no running attempts.
+    pub drained: bool,
+    /// The number of waiting executions.
+    pub waiting: usize,
+    /// The number of attempts held by workers.
+    pub running: usize,
+    /// The sum of `waiting` and `running`.
+    pub open: usize,
+    // The responses to a pause and a resume lack the following fields.
     /// The waiting executions that pools, limits, rates, breakers and a pause would let start now.
-    pub ready: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub ready: Option<usize>,
     /// The sum of `ready` and `running`: the worker slots that the queue can use. Scale workers by it.
-    pub demand: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub demand: Option<usize>,
     /// The executions that wait for the end of their delay. They are not in `waiting`.
-    pub delayed: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub delayed: Option<usize>,
     /// The executions that wait for their next attempt. They are not in `waiting`.
-    pub retrying: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub retrying: Option<usize>,
     /// The executions that wait for a hold, an enforced calendar or an earlier execution. They are not in `waiting`.
-    pub held: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub held: Option<usize>,
     /// How long the oldest of `waiting` has waited; 0 if there is none.
-    pub oldest_age_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub oldest_age_ms: Option<u64>,
     /// The traffic of the last 60 seconds.
-    pub last_minute: QueueTraffic,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = QueueTraffic)]
+    pub last_minute: Option<QueueTraffic>,
     /// With `details`: the traffic of up to 60 minutes, oldest first. A node that has restarted may know fewer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<Vec<QueueTraffic>>,
@@ -34,7 +59,7 @@ pub struct QueueExtension {
 }
 
 /// The executions that entered and left a queue in one minute.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct QueueTraffic {
     /// The start of the minute.
     pub since: String,
@@ -47,23 +72,12 @@ pub struct QueueTraffic {
 }
 
 /// A worker of a queue.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct QueueWorker {
     /// Its self-chosen name.
     pub id: String,
     /// The executions of this queue that it holds.
     pub running: usize,
-}
-
-/// A queue with all of its fields.
-#[derive(Debug, Serialize)]
-pub struct ExtendedQueue {
-    /// Those of release 0.3.0.
-    #[serde(flatten)]
-    pub queue: Queue,
-    /// The later ones.
-    #[serde(flatten)]
-    pub extension: QueueExtension,
 }
 
 impl QueueTraffic {
@@ -72,7 +86,7 @@ impl QueueTraffic {
     }
 }
 
-impl ExtendedQueue {
+impl Queue {
     /// Converts the metrics that a queue has at `now`.
     #[must_use]
     pub fn new(metrics: &QueueMetrics, details: Option<&QueueDetails>, now: Timestamp) -> Self {
@@ -83,17 +97,31 @@ impl ExtendedQueue {
                 .map(|it| QueueWorker { id: it.name.to_string(), running: it.running })
                 .collect()
         });
-        let extension = QueueExtension {
-            ready: metrics.ready,
-            demand: metrics.demand(),
-            delayed: metrics.depth.delayed,
-            retrying: metrics.depth.retrying,
-            held: metrics.depth.held,
-            oldest_age_ms: metrics.depth.oldest.map_or(0, |oldest| now.since(oldest).0),
-            last_minute: QueueTraffic::of(&(now.minus(Span::minutes(1)), metrics.last_minute)),
+        Self {
+            ready: Some(metrics.ready),
+            demand: Some(metrics.demand()),
+            delayed: Some(metrics.depth.delayed),
+            retrying: Some(metrics.depth.retrying),
+            held: Some(metrics.depth.held),
+            oldest_age_ms: Some(metrics.depth.oldest.map_or(0, |oldest| now.since(oldest).0)),
+            last_minute: Some(QueueTraffic::of(&(now.minus(Span::minutes(1)), metrics.last_minute))),
             history: details.map(|details| details.history.iter().map(QueueTraffic::of).collect()),
             workers,
-        };
-        Self { queue: QueueView::from(metrics).into(), extension }
+            ..QueueView::from(metrics).into()
+        }
+    }
+}
+
+impl From<QueueView> for Queue {
+    fn from(view: QueueView) -> Self {
+        Self {
+            name: view.name.to_string(),
+            paused: view.paused,
+            drained: view.paused && view.running == 0,
+            waiting: view.waiting,
+            running: view.running,
+            open: view.waiting + view.running,
+            ..Self::default()
+        }
     }
 }

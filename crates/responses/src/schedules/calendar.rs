@@ -6,6 +6,8 @@ use escapement_service::schedules::calendar_input::CalendarBody;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::holds::CalendarState;
+
 /// A named set of days and windows that restricts the schedules of the tasks that reference it.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[allow(missing_docs, reason = "field comments become part of the OpenAPI document")]
@@ -22,6 +24,13 @@ pub struct Calendar<Definition = CalendarBody> {
     pub updated_at: String,
     /// Number of tasks that reference it.
     pub tasks: u64,
+    /// Present if the calendar is enforced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = CalendarState)]
+    pub state: Option<CalendarState>,
+    /// In the response to a put: probable mistakes, and hosts that the change has not reached.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl From<CalendarView> for Calendar {
@@ -40,6 +49,8 @@ impl<Definition: From<domain::Calendar>> Calendar<Definition> {
             version: view.version,
             updated_at: view.updated_at.to_string(),
             tasks: view.tasks,
+            state: None,
+            warnings: Vec::new(),
         }
     }
 }

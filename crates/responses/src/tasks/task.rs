@@ -4,6 +4,7 @@ use escapement_documents::tasks::{Kind, TaskDefinition};
 use escapement_domain::task::state::LastExecution as DomainLastExecution;
 use escapement_domain::words::Words as _;
 use escapement_formats::string_enum;
+use escapement_service::tasks::holds::PauseEffect;
 use escapement_service::tasks::view::LoanView;
 use escapement_service::{PlannedChange, PlannedTask, TaskView, Upcoming};
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,7 @@ use utoipa::ToSchema;
 
 use crate::OpenEnum;
 use crate::executions::Status;
+use crate::holds::TaskHold;
 
 /// A task. It can be sent back unchanged: only the fields of its definition are read.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -64,6 +66,22 @@ pub struct Task<Definition = TaskDefinition> {
     /// In responses to a create or update: warnings about input that was accepted but is probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Present while the task is held, or frozen by an enforced calendar.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = TaskHold)]
+    pub hold: Option<TaskHold>,
+    /// Present in the response to a pause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = PauseEffect)]
+    pub pause_effect: Option<PauseEffect>,
+    /// `failed` or `missing`, if the task has such an occurrence among the open problems. Only reads have it, and not while the ledger is catching up.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub verdict: Option<String>,
+    /// Why the task cannot run although it is active, such as a disabled owner. Nothing starts at `next_fire_at` then. Only reads have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub cannot_run: Option<String>,
 }
 
 /// The occurrences of a task with `offline` that its host starts without the cluster.
@@ -135,6 +153,13 @@ pub struct UpcomingFire {
     pub at: String,
 }
 
+impl<Definition> Task<Definition> {
+    /// Whether it is paused with a hold.
+    pub fn is_held(&self) -> bool {
+        self.hold.as_ref().is_some_and(|hold| hold.calendar.is_none())
+    }
+}
+
 impl From<TaskView> for Task {
     fn from(task: TaskView) -> Self {
         Self {
@@ -159,6 +184,10 @@ impl From<TaskView> for Task {
             next_timer_at: task.pending_timers.map(|(_, at)| at.to_string()),
             masked: task.is_masked,
             warnings: task.warnings,
+            hold: None,
+            pause_effect: None,
+            verdict: None,
+            cannot_run: None,
         }
     }
 }

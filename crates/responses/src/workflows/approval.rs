@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use crate::holds::TaskHold;
+
 /// A step of a workflow that waits for a person, and what a decision on it covers.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Approval {
@@ -65,6 +67,10 @@ pub struct Approval {
     pub digest: String,
     /// The digests that `digest` is computed from.
     pub digests: ApprovalDigests,
+    /// Present if the run would wait for it after the approval. Lists omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = TaskHold)]
+    pub hold: Option<TaskHold>,
 }
 
 /// A file that an approval covers.
@@ -118,6 +124,10 @@ pub struct ApprovalDecision {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<BTreeMap<String, serde_json::Value>>)]
     pub parameters: Option<Box<RawValue>>,
+    /// Present if the run would wait for it after the approval. Lists omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = TaskHold)]
+    pub hold: Option<TaskHold>,
 }
 
 impl From<ApprovalReview> for Approval {
@@ -148,6 +158,7 @@ impl From<ApprovalReview> for Approval {
                 parameters: subject.parameters.to_string(),
                 artifacts: subject.artifacts.to_string(),
             },
+            hold: None,
         }
     }
 }
@@ -179,6 +190,7 @@ impl ApprovalDecision {
             digest,
             audit_seq,
             parameters,
+            hold: None,
         }
     }
 }

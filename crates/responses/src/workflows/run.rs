@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use escapement_formats::string_enum;
 use escapement_service::access::ScopedNames;
-use escapement_service::workflows::clean_up::CleanUp;
 use escapement_service::workflows::host_grid::HostGrid;
 use escapement_service::workflows::runs::{self, RunView, StepView};
 use serde::{Deserialize, Serialize};
@@ -37,11 +36,6 @@ pub struct Run {
     /// The steps of its workflow, then the tasks of its chain, each in dependency order and including those
     /// that were not reached.
     pub steps: Vec<Step>,
-}
-
-/// The fields that a [`Run`] has gained since release 0.3.0. A client reads both from the same JSON object.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct RunExtension {
     /// For an unsuccessful run: a `finally` step that has run, and may have removed what a retry needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cleaned_up_by: Option<String>,
@@ -80,16 +74,12 @@ impl HostGridRow {
     pub const NO_STATUS: &'static str = "none";
 }
 
-impl RunExtension {
-    /// The fields of a workflow's run.
-    #[must_use]
-    pub fn new(clean_up: Option<CleanUp>, grid: Option<HostGrid<'_>>, names: ScopedNames<'_>) -> Self {
-        let (cleaned_up_by, retry_from) = clean_up.map(|it| (it.step, it.retry_from)).unzip();
-        let mut extension = Self { cleaned_up_by, retry_from, ..Self::default() };
-        let Some(grid) = grid else { return extension };
-        extension.host_steps = grid.steps.iter().map(|step| step.name.to_string()).collect();
+impl Run {
+    /// Adds `host_steps` and `host_grid`.
+    pub fn add_host_grid(&mut self, grid: &HostGrid<'_>, names: ScopedNames<'_>) {
+        self.host_steps = grid.steps.iter().map(|step| step.name.to_string()).collect();
 
-        let rows = &mut extension.host_grid;
+        let rows = &mut self.host_grid;
         let mut positions = BTreeMap::new();
         for host in &grid.hosts {
             let statuses =
@@ -107,26 +97,6 @@ impl RunExtension {
             }
             rows[position].hosts.push(host.name.to_string());
         }
-        extension
-    }
-}
-
-/// A run with all of its fields.
-#[derive(Debug, Serialize)]
-pub struct ExtendedRun {
-    /// Those of release 0.3.0.
-    #[serde(flatten)]
-    pub run: Run,
-    /// The later ones.
-    #[serde(flatten)]
-    pub extension: RunExtension,
-}
-
-impl Run {
-    /// Adds the later fields.
-    #[must_use]
-    pub fn extended(self, extension: RunExtension) -> ExtendedRun {
-        ExtendedRun { run: self, extension }
     }
 }
 
@@ -193,20 +163,26 @@ string_enum! {
 }
 
 impl Run {
-    pub(super) fn of_chain(run: RunView, names: ScopedNames<'_>) -> Self {
+    pub(super) fn of_chain(run: &RunView, names: ScopedNames<'_>) -> Self {
         Self {
             id: run.id.to_string(),
             task_id: run.task.to_string(),
             status: RunStatus::from(run.status).into(),
             started_at: run.started_at.map(|instant| instant.to_string()),
             finished_at: run.finished_at.map(|instant| instant.to_string()),
-            steps: run.steps.into_iter().map(|step| Step::of_chain(step, names)).collect(),
+            steps: run.steps.iter().map(|step| Step::of_chain(step, names)).collect(),
+            cleaned_up_by: None,
+            retry_from: None,
+            host_steps: Vec::new(),
+            host_grid: Vec::new(),
+            later_run_id: None,
+            later_run: None,
         }
     }
 }
 
 impl Step {
-    fn of_chain(step: StepView, names: ScopedNames<'_>) -> Self {
+    fn of_chain(step: &StepView, names: ScopedNames<'_>) -> Self {
         let row = step.row.as_deref();
         Self {
             name: None,
@@ -214,7 +190,7 @@ impl Step {
             matrix: None,
             error: row.and_then(|row| Some(names.error(row.error.as_ref()?))),
             task_id: step.task.to_string(),
-            task_name: step.name,
+            task_name: step.name.clone(),
             execution_id: row.map(|row| row.id.to_string()),
             called_execution_id: None,
             status: row.map(|row| Status::from(row.status).into()),

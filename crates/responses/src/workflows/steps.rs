@@ -109,8 +109,8 @@ pub fn items_of(
 
 impl Run {
     /// Converts a run. `cursor` encodes the position at which the items of the named step continue.
-    pub fn whole(whole: WholeRun, names: ScopedNames<'_>, cursor: impl Fn(&str, u32) -> String) -> Self {
-        let mut run = Self::of_chain(whole.run, names);
+    pub fn whole(whole: &WholeRun, names: ScopedNames<'_>, cursor: impl Fn(&str, u32) -> String) -> Self {
+        let mut run = Self::of_chain(&whole.run, names);
         if let Some(workflow) = &whole.workflow {
             run.steps.splice(..0, workflow.steps.iter().map(|step| step_of(workflow, step, names, &cursor)));
         }

@@ -204,7 +204,7 @@ fn a_token_signed_with_a_public_key_as_hmac_secret_is_rejected() {
         return;
     }
     for public in [&RSA.public, &P256.public, &ED.public] {
-        let forger = EncodingKey::from_secret(public);
+        let forger = EncodingKey::from_secret(public).expect("not empty");
         let claims =
             serde_json::json!({"sub": "eve", "tenant": "acme", "roles": ["admin"], "exp": 4_000_000_000_u64});
         install_jwt_provider();
@@ -244,7 +244,11 @@ fn a_trailing_line_break_is_not_part_of_a_secret() {
     let with_break = [SECRET, b"\n"].concat();
     let token = mint(&keys(&with_break)).expect("minted");
     assert!(keys(SECRET).verify(&token, NOW).is_ok());
-    let signing = SigningKey::new(EncodingKey::from_secret(&with_break), Algorithm::HS256, &with_break);
+    let signing = SigningKey::new(
+        EncodingKey::from_secret(&with_break).expect("not empty"),
+        Algorithm::HS256,
+        &with_break,
+    );
     let raw = Keys::new(Vec::new(), Some(signing));
     let token = mint(&raw).expect("minted");
     assert!(keys(&with_break).verify(&token, NOW).is_ok(), "signed by a tool that took the file as it is");
@@ -320,7 +324,7 @@ fn key_material_is_never_shown() {
 
 #[test]
 fn a_cached_token_is_rejected_after_expiry_or_key_replacement() {
-    let [keys, newer] = [b'a', b'b'].map(|letter| Keys::from_bytes(&[letter; 32]).expect("a secret"));
+    let [keys, newer] = b"ab".map(|letter| Keys::from_bytes(&[letter; 32]).expect("a secret"));
     let at = |seconds: i64| Timestamp(1_800_000_000_000 + seconds * 1_000);
     let token = keys.mint("ada", "acme", &[Role::Admin], Duration::from_secs(60), at(0)).expect("signed");
     keys.verify(&token, at(1)).expect("valid");

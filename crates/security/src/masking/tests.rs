@@ -8,7 +8,7 @@ use super::*;
 
 fn script(text: &str) -> Action {
     let mut action = Action::Process(ProcessAction::new("/bin/bash"));
-    action.change_extension(|it| it.script = Some(Script::new(text, InterpreterSource::Default)));
+    action.change_setup(|it| it.script = Some(Script::new(text, InterpreterSource::Default)));
     action
 }
 
@@ -115,7 +115,7 @@ fn the_masks_of_earlier_releases_are_recognised() {
         ["pg_dump --no-password *** custom", "TOKEN=*** read x)", "ssh ssh://***@h", "echo Basic *** ok"]
     {
         let mut of_step = script(text);
-        of_step.change_extension(|it| it.uses = Some("sql".into()));
+        of_step.change_setup(|it| it.uses = Some("sql".into()));
         assert!(has_mask(script(text)) && has_mask(of_step), "{text}");
     }
     assert!(has_mask(program(&["--no-password", "***"], &[])));
@@ -125,7 +125,7 @@ fn the_masks_of_earlier_releases_are_recognised() {
 fn a_step_has_its_declared_inputs_masked_and_never_its_script() {
     let step = |uses: &str, declared: &[&str], env: &[(&str, &str)]| {
         let mut action = program(&[], env);
-        action.change_extension(|it| {
+        action.change_setup(|it| {
             it.script = Some(Script::new("run --token abc1", InterpreterSource::Default));
             it.uses = Some(uses.into());
             it.credentials = declared.iter().map(|&name| name.into()).collect();

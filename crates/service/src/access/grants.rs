@@ -124,10 +124,12 @@ impl<'a> AccessService<'a> {
             return Err(invalid("", "a limited API key cannot grant roles".into()));
         }
         grant_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        let mut grant = Grant::default();
-        grant.subject = wanted.subject.into();
-        grant.role = wanted.role.into();
-        grant.labels = key_labels(&wanted.labels);
+        let mut grant = Grant {
+            subject: wanted.subject.into(),
+            role: wanted.role.into(),
+            labels: key_labels(&wanted.labels),
+            ..Grant::default()
+        };
         let granted = GrantedRole::of(&grant, custom).map_err(|detail| invalid("/role", detail))?;
         if !granted.has(Permission::Read) {
             return Err(invalid(

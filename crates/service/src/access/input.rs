@@ -8,9 +8,7 @@ use escapement_domain::limits::{API_KEYS_MAX, SECRET_BYTES_MAX, SECRET_OWNERS_MA
 use escapement_domain::security as domain;
 use escapement_domain::security::KeyLimits;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_formats::json::{
-    Field, Node, ValidationError, ValidationErrors, read, read_object, request_body,
-};
+use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::{CustomRoles, Role, SUBJECT_BYTES_MAX};
 use utoipa::ToSchema;
 
@@ -155,16 +153,6 @@ pub fn secret_name(name: &str) -> Result<(), ValidationError> {
 /// A validation error that says what is allowed.
 pub fn api_key_name(name: &str) -> Result<(), ValidationError> {
     check_name("an API key", name).map_err(|error| ValidationError { pointer: "/name".into(), ..error })
-}
-
-/// Parses the value of a secret.
-///
-/// # Errors
-/// All validation errors, at least one.
-pub fn secret_value(node: Node<'_>) -> Result<String, Vec<ValidationError>> {
-    read_object(node, "a secret", |fields, errors| {
-        fields.read_required("value", None, errors, read::text(1..=SECRET_BYTES_MAX))
-    })
 }
 
 /// Parses the value of a secret, its scope, or both.

@@ -14,10 +14,6 @@ use escapement_domain::task::definition::Author;
 use crate::caller::Caller;
 use crate::tasks::authorship::label_limit;
 
-/// Marks a label of the owner's grant among the `permissions` of another author. [`Author`] cannot gain a field, and
-/// in `labels` it would give that author the owner's secrets.
-const OWNER_LABEL: &str = "owner-label:";
-
 /// The labels of the grant under which the owner holds a definition; none if their own roles allowed it.
 pub(crate) fn granted_labels(
     replica: &Replica,
@@ -29,7 +25,7 @@ pub(crate) fn granted_labels(
     let recorded = if *author.subject == *owner {
         author.labels.clone()
     } else {
-        author.permissions.iter().filter_map(|name| name.strip_prefix(OWNER_LABEL)).map(Arc::from).collect()
+        author.owner_labels().map(Arc::from).collect()
     };
     still_granted(replica, tenant, owner, recorded)
 }
@@ -72,7 +68,7 @@ pub(crate) fn with_owner_grant(
         });
     };
     if *author.subject != *owner {
-        author.permissions.extend(labels.iter().map(|label| Arc::from(format!("{OWNER_LABEL}{label}"))));
+        author.add_owner_labels(&labels);
     }
     Some(author)
 }

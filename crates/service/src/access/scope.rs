@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use escapement_domain::by_date::DateEvent;
 use escapement_domain::event::Event;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::replica::Replica;
@@ -244,7 +243,7 @@ impl<'a> ScopedNames<'a> {
             Event::TaskFailed { ended, .. } | Event::TaskRetry { ended, .. } => {
                 ended.error = Some(error_for_reader(ended.error.as_deref()?, &is_visible).into());
             }
-            Event::Extension(EventExtension::Date(fact, _)) => match &mut **fact {
+            Event::Date(fact, _) => match &mut **fact {
                 DateEvent::AtRisk(risk) => {
                     risk.explanation = risk_for_reader(&risk.explanation, &is_visible).into();
                 }

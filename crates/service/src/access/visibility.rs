@@ -3,7 +3,6 @@
 use escapement_boxed::boxed;
 use escapement_documents::tasks::TaskNames;
 use escapement_domain::by_date::RerunRejection;
-use escapement_domain::extension::RejectionExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::response::Rejection;
 use escapement_domain::task::action::Action;
@@ -30,7 +29,7 @@ fn named_tasks(rejection: &mut Rejection) -> Option<&mut Vec<TaskId>> {
 /// The pointer of the task that was refused a name, that name, and the task that has it.
 fn taken_name(rejection: &Rejection) -> Option<(&str, &str, TaskId)> {
     match rejection {
-        Rejection::Extension(RejectionExtension::NameTaken(name, holder, _)) => Some(("", &**name, *holder)),
+        Rejection::NameTaken { name, holder, .. } => Some(("", &**name, *holder)),
         Rejection::ChangeRefused { pointer, cause, .. } => {
             taken_name(cause).map(|(_, name, holder)| (&**pointer, name, holder))
         }
@@ -41,7 +40,7 @@ fn taken_name(rejection: &Rejection) -> Option<(&str, &str, TaskId)> {
 /// The name of the predecessor that a rerun lacks.
 fn lacking_predecessor(rejection: &mut Rejection) -> Option<&mut String> {
     match rejection {
-        Rejection::Extension(RejectionExtension::Rerun(RerunRejection::Incomplete(name), _)) => Some(name),
+        Rejection::Rerun(RerunRejection::Incomplete(name), _) => Some(name),
         _ => None,
     }
 }

@@ -11,7 +11,6 @@ use escapement_domain::agent::{
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
-use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::Replica;
 use escapement_domain::response::Rejection;
@@ -160,8 +159,8 @@ impl<'a> AgentService<'a> {
         caller.may(Permission::DrainAgents)?;
         let name = not_a_node(name, "use `escapement cluster drain`")?;
         self.require(Capability::DrainTerms, "drains with an end or a reason").await?;
-        let request = RequestExtension::DrainAgent(name.clone(), terms, Since);
-        self.execute(caller, Intent::Shared(Request::Extension(request))).await?;
+        let request = Request::DrainAgent { name: name.clone(), terms, since: Since };
+        self.execute(caller, Intent::Shared(request)).await?;
         self.agent_view(caller, &name)
     }
 

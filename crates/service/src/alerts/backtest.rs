@@ -15,9 +15,7 @@ use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 use super::evaluation::{BacktestFinding, PAGE, about};
-use super::{
-    AlertMetric, AlertRule, AlertService, AnyAlertRule, BASELINE_DAYS, BASELINE_EXECUTIONS, Samples,
-};
+use super::{AlertMetric, AlertRule, AlertService, BASELINE_DAYS, BASELINE_EXECUTIONS, MetricRule, Samples};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::offloading::LargeRead;
@@ -42,36 +40,31 @@ fn instants(from: Timestamp, step: Span) -> impl Iterator<Item = Timestamp> {
 }
 
 impl<'a> AlertService<'a> {
-    /// Backtests a rule of any kind.
+    /// Backtests a rule: returns when it would have alerted.
     ///
     /// # Errors
-    /// As [`Self::try_alert`].
+    /// [`ServiceError::Invalid`] if its figure has no history.
     #[boxed('a)]
-    pub async fn try_any_alert(
+    pub async fn try_alert(
         self,
         caller: &Caller,
-        rule: &AnyAlertRule,
+        rule: &AlertRule,
         range: TimeWindow,
     ) -> Result<Vec<BacktestFinding>, ServiceError> {
         match rule {
-            AnyAlertRule::Metric(rule) => self.try_alert(caller, rule, range).await,
-            AnyAlertRule::Result(rule) => self.try_result_rule(caller, rule, range).await,
-            AnyAlertRule::Host(_) => Err(refused(
+            AlertRule::Metric(rule) => self.try_metric_rule(caller, rule, range).await,
+            AlertRule::Result(rule) => self.try_result_rule(caller, rule, range).await,
+            AlertRule::Host(_) => Err(refused(
                 "/figure",
                 format!("`{}` cannot be backtested: its history is not recorded", rule.figure()),
             )),
         }
     }
 
-    /// Backtests a rule: returns when it would have alerted.
-    ///
-    /// # Errors
-    /// [`ServiceError::Invalid`] if the metric has no history.
-    #[boxed('a)]
-    pub async fn try_alert(
+    async fn try_metric_rule(
         self,
         caller: &Caller,
-        rule: &AlertRule,
+        rule: &MetricRule,
         (from, to): (Timestamp, Timestamp),
     ) -> Result<Vec<BacktestFinding>, ServiceError> {
         if !rule.figure.is_on_record() {
@@ -117,7 +110,7 @@ impl<'a> AlertService<'a> {
         self,
         caller: &Caller,
         tenant: TenantId,
-        rule: &AlertRule,
+        rule: &MetricRule,
         first: Timestamp,
         (from, to): TimeWindow,
     ) -> Result<Vec<BacktestFinding>, ServiceError> {
@@ -125,7 +118,7 @@ impl<'a> AlertService<'a> {
         // A scope reads every task's part of each rollup, so it uses fewer rollups where the window allows.
         let step = if scope.is_some() && rule.over.0.is_multiple_of(HOUR.0) { HOUR } else { QUARTER };
         let steps = rule.over.0.div_ceil(step.0);
-        let rule = &AlertRule { over: Span(steps * step.0), ..rule.clone() };
+        let rule = &MetricRule { over: Span(steps * step.0), ..rule.clone() };
         let mut collector = RollupCollector::totals(scope);
         let mut window = VecDeque::new();
         let mut by_end = BTreeMap::new();
@@ -153,7 +146,7 @@ impl<'a> AlertService<'a> {
         self,
         caller: &Caller,
         tenant: TenantId,
-        rule: &AlertRule,
+        rule: &MetricRule,
         first: Timestamp,
         (from, to): TimeWindow,
     ) -> Result<Vec<BacktestFinding>, ServiceError> {
@@ -226,7 +219,7 @@ fn violations(
 
 /// Returns each execution that ran too long compared with its task's earlier ones. `rows` must be oldest
 /// first.
-fn slow_executions(rule: &AlertRule, rows: &[Arc<ExecutionRow>], from: Timestamp) -> Vec<BacktestFinding> {
+fn slow_executions(rule: &MetricRule, rows: &[Arc<ExecutionRow>], from: Timestamp) -> Vec<BacktestFinding> {
     let mut found = Vec::new();
     let mut earlier = BTreeMap::<TaskId, VecDeque<u64>>::new();
     for row in rows {

@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 use super::disk_forecast::DiskHistory;
 use super::disk_writers::WriterSamples;
 use super::evaluation::alerts_caller;
-use super::service::read_any_rule;
-use super::{AlertMetric, AlertRule, AlertService, AnyAlertRule};
+use super::service::read_rule;
+use super::{AlertMetric, AlertRule, AlertService, MetricRule};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
@@ -67,7 +67,7 @@ impl AlertService<'_> {
         stored: &StoredAlert,
         finding: &AlertFinding,
     ) -> Arc<str> {
-        let Ok(rule) = read_any_rule(stored) else { return finding.reason.clone() };
+        let Ok(rule) = read_rule(stored) else { return finding.reason.clone() };
         let caller = alerts_caller(tenant, name);
         let text = match finding.about.zip(rule.metric()) {
             Some(((_, execution), rule)) => self.running_time_text(&caller, rule, execution).await,
@@ -79,7 +79,7 @@ impl AlertService<'_> {
     async fn metric_text(
         self,
         caller: &Caller,
-        rule: &AnyAlertRule,
+        rule: &AlertRule,
         key: RuleKey,
     ) -> Result<Option<Arc<str>>, ServiceError> {
         let started = self.deps.clock.monotonic();
@@ -106,7 +106,7 @@ impl AlertService<'_> {
     pub(super) async fn running_time_text(
         self,
         caller: &Caller,
-        rule: &AlertRule,
+        rule: &MetricRule,
         execution: ExecutionId,
     ) -> Result<Option<Arc<str>>, ServiceError> {
         debug_assert_eq!(rule.figure, AlertMetric::RunningTime);

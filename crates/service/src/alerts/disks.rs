@@ -15,7 +15,7 @@ use super::disk_forecast::{Forecast, rounded};
 use super::evaluation::{ALERTS_SUBJECT, alerts_caller};
 use super::service::read_rule;
 use super::thresholds::Reading;
-use super::{AlertMetric, AlertRule, AlertService};
+use super::{AlertMetric, AlertRule, AlertService, MetricRule};
 use crate::caller::Caller;
 use crate::cluster::service::{ClusterStatus, DiskStatus};
 use crate::notifications::TaskScope;
@@ -56,7 +56,7 @@ impl<'a> AlertService<'a> {
     }
 
     /// Reads the free space of the fullest disk; `None` if no node reports any.
-    pub(super) async fn read_disk_free(self, rule: &AlertRule) -> Option<Reading> {
+    pub(super) async fn read_disk_free(self, rule: &MetricRule) -> Option<Reading> {
         let status = self.deps.cluster.status().await;
         let (free, node) = status.nodes.iter().filter_map(|node| Some((node.disk?.free?, node.id))).min()?;
         let text = format!("the disk of node {node} has {} left", rule.shown(free));
@@ -67,10 +67,10 @@ impl<'a> AlertService<'a> {
     pub(super) async fn read_disk_forecast(
         self,
         caller: &Caller,
-        rule: &AlertRule,
+        rule: &MetricRule,
         is_raised: bool,
     ) -> Option<Reading> {
-        let limit = Span(rule.limit.unwrap_or(AlertRule::DEFAULT_DISK_FULL_IN.0));
+        let limit = Span(rule.limit.unwrap_or(MetricRule::DEFAULT_DISK_FULL_IN.0));
         let mut reading = self.read_disks(&self.deps.cluster.status().await, limit, is_raised)?;
         if reading.is_violated {
             reading.text += &self.writers_text(caller);
@@ -138,7 +138,7 @@ impl<'a> AlertService<'a> {
     /// Only a rule can raise an alert. While a disk is filling, this adds one to each tenant that has a notification
     /// and no such rule of its own, and it deletes the rule once its alert is settled.
     async fn update_automatic_rules(self, status: &ClusterStatus) {
-        let limit = AlertRule::DEFAULT_DISK_FULL_IN;
+        let limit = MetricRule::DEFAULT_DISK_FULL_IN;
         let is_filling = self.read_disks(status, limit, false).is_some_and(|reading| reading.is_violated);
         let tenants: BTreeSet<Arc<str>> = self.deps.machine.read(|replica| {
             let alerts = replica.alerts();
@@ -158,19 +158,19 @@ impl<'a> AlertService<'a> {
             settled.filter_map(|(tenant, ..)| name_of(tenant)).collect()
         });
 
-        let rule = AlertRule {
+        let rule = MetricRule {
             figure: AlertMetric::DiskFullIn,
             limit: Some(limit.0),
-            spreads: AlertRule::DEFAULT_SPREADS,
-            over: AlertRule::DEFAULT_WINDOW,
-            at_least: AlertRule::DEFAULT_MIN_EXECUTIONS,
+            spreads: MetricRule::DEFAULT_SPREADS,
+            over: MetricRule::DEFAULT_WINDOW,
+            at_least: MetricRule::DEFAULT_MIN_EXECUTIONS,
             tasks: TaskScope::default(),
             queue: None,
         };
         for tenant in tenants {
             let caller = alerts_caller(&tenant, AUTOMATIC_RULE);
             let updated = if is_filling {
-                self.put_alert(&caller, AUTOMATIC_RULE, rule.clone()).await.map(drop)
+                self.put_alert(&caller, AUTOMATIC_RULE, AlertRule::Metric(rule.clone())).await.map(drop)
             } else {
                 self.delete_alert(&caller, AUTOMATIC_RULE).await
             };
@@ -182,7 +182,7 @@ impl<'a> AlertService<'a> {
 }
 
 fn is_forecast(stored: &StoredAlert) -> bool {
-    read_rule(stored).is_ok_and(|rule| rule.figure == AlertMetric::DiskFullIn)
+    matches!(read_rule(stored), Ok(AlertRule::Metric(rule)) if rule.figure == AlertMetric::DiskFullIn)
 }
 
 /// The space that will be free once the history has grown to its limit, so that this growth is no trend. If the limit

@@ -15,9 +15,9 @@ use escapement_domain::task::rules::Requirement;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::{Principal, Role};
 
-use super::service::read_any_rule;
+use super::service::read_rule;
 use super::thresholds::Reading;
-use super::{AlertMetric, AlertRule, AlertService, AnyAlertRule, BASELINE_EXECUTIONS};
+use super::{AlertMetric, AlertRule, AlertService, BASELINE_EXECUTIONS, MetricRule};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::read_models::{ExecutionQuery, ExecutionRow, QUARTER, RollupCollector, TaskPredicate};
@@ -72,7 +72,7 @@ impl<'a> AlertService<'a> {
     pub async fn check_alert(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
         let caller = alerts_caller(tenant, name);
         let Some(stored) = self.find_alert(tenant, name) else { return Ok(()) };
-        let rule = read_any_rule(&stored)?;
+        let rule = read_rule(&stored)?;
         let on_running_time = rule.metric().filter(|rule| rule.figure == AlertMetric::RunningTime);
         let mut text: Option<Arc<str>> = None;
         let found = if let Some(rule) = on_running_time {
@@ -108,7 +108,7 @@ impl<'a> AlertService<'a> {
     }
 
     /// Selects the tasks that both the rule and the caller cover; `None` if that is all.
-    pub(super) fn scope<'s>(self, caller: &'s Caller, rule: &'s AlertRule) -> Option<TaskPredicate<'s>>
+    pub(super) fn scope<'s>(self, caller: &'s Caller, rule: &'s MetricRule) -> Option<TaskPredicate<'s>>
     where
         'a: 's,
     {
@@ -123,13 +123,13 @@ impl<'a> AlertService<'a> {
     pub(super) async fn read_metric(
         self,
         caller: &Caller,
-        rule: &AnyAlertRule,
+        rule: &AlertRule,
         is_raised: bool,
     ) -> Result<Option<Reading>, ServiceError> {
         let rule = match rule {
-            AnyAlertRule::Metric(rule) => rule,
-            AnyAlertRule::Host(rule) => return Ok(rule.read(&self.agent_service().samples(caller).await)),
-            AnyAlertRule::Result(_) => return Ok(None),
+            AlertRule::Metric(rule) => rule,
+            AlertRule::Host(rule) => return Ok(rule.read(&self.agent_service().samples(caller).await)),
+            AlertRule::Result(_) => return Ok(None),
         };
         Ok(match rule.figure {
             AlertMetric::DiskFree => self.read_disk_free(rule).await,
@@ -142,7 +142,7 @@ impl<'a> AlertService<'a> {
     async fn read_executions(
         self,
         caller: &Caller,
-        rule: &AlertRule,
+        rule: &MetricRule,
     ) -> Result<Option<Reading>, ServiceError> {
         self.await_history(caller.consistency).await?;
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(None) };
@@ -172,7 +172,7 @@ impl<'a> AlertService<'a> {
         Ok(Some(rule.read_windows(windows)))
     }
 
-    fn read_queue(self, caller: &Caller, rule: &AlertRule) -> Reading {
+    fn read_queue(self, caller: &Caller, rule: &MetricRule) -> Reading {
         let now = self.now();
         let mut scope = self.scope(caller, rule);
         let waiting: Vec<(TaskId, Span)> = self.deps.machine.read(|replica| {
@@ -195,7 +195,7 @@ impl<'a> AlertService<'a> {
     async fn slow_executions(
         self,
         caller: &Caller,
-        rule: &AlertRule,
+        rule: &MetricRule,
     ) -> Result<Vec<AlertFinding>, ServiceError> {
         let now = self.now();
         let mut scope = self.scope(caller, rule);
@@ -218,7 +218,7 @@ impl<'a> AlertService<'a> {
     pub(super) async fn earlier_durations(
         self,
         caller: &Caller,
-        rule: &AlertRule,
+        rule: &MetricRule,
         task: TaskId,
     ) -> Result<Vec<u64>, ServiceError> {
         let task = Some(task);

@@ -14,7 +14,7 @@ use serde_json::Number;
 use super::input::READ_ONLY;
 use super::result_input::number;
 use super::thresholds::Reading;
-use super::{AlertRule, AlertService, AnyAlertRule, ResultRule};
+use super::{AlertRule, AlertService, MetricRule, ResultRule};
 use crate::agents::samples::listed;
 use crate::caller::Caller;
 use crate::notifications::input::TaskScope;
@@ -113,9 +113,10 @@ impl AlertService<'_> {
             if replica.agents().of(tenant).any(|(_, agent)| !agent.is_revoked) {
                 return None;
             }
-            let on_hosts = replica.alerts().of(tenant).filter(|(_, stored)| {
-                matches!(AnyAlertRule::from_stored(&stored.rule), Ok(AnyAlertRule::Host(_)))
-            });
+            let on_hosts = replica
+                .alerts()
+                .of(tenant)
+                .filter(|(_, stored)| matches!(AlertRule::from_stored(&stored.rule), Ok(AlertRule::Host(_))));
             listed(&Vec::from_iter(on_hosts.map(|(name, _)| name.to_string())))
         })?;
         Some(format!(
@@ -145,7 +146,7 @@ pub(super) fn host_rule(node: Node<'_>) -> Result<HostRule, Vec<ValidationError>
             ("over", fields.read("over", errors, Field::string).map(|it| it == ResultRule::WINDOW)),
             (
                 "spreads",
-                fields.take("spreads").map(|it| it.node.text() == AlertRule::DEFAULT_SPREADS.to_string()),
+                fields.take("spreads").map(|it| it.node.text() == MetricRule::DEFAULT_SPREADS.to_string()),
             ),
             ("at_least", fields.take("at_least").map(|it| it.node.text() == "1")),
             ("queue", fields.take("queue").map(|_| false)),

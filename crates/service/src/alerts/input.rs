@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 
 use super::host_rule::host_rule;
 use super::result_input::{duration_rule, judges_each_run, result_rule};
-use super::{AlertMetric, AlertRule, AnyAlertRule, HostMetric, ResultRule};
+use super::{AlertMetric, AlertRule, HostMetric, MetricRule, ResultRule};
 use crate::limits::gate_input;
 use crate::notifications::input::TaskScope;
 
@@ -97,51 +97,47 @@ pub fn alert_name(name: &str) -> Result<(), ValidationError> {
     check_name("an alert rule", name)
 }
 
-/// Parses an alert rule on a metric.
-///
-/// # Errors
-/// All validation errors, at least one.
-pub fn alert(node: Node<'_>) -> Result<AlertRule, Vec<ValidationError>> {
+fn metric_rule(node: Node<'_>) -> Result<MetricRule, Vec<ValidationError>> {
     let body = read::document(node, AlertDefinition::read)?;
-    let default = (body.figure == AlertMetric::DiskFullIn).then_some(AlertRule::DEFAULT_DISK_FULL_IN.0);
-    Ok(AlertRule {
+    let default = (body.figure == AlertMetric::DiskFullIn).then_some(MetricRule::DEFAULT_DISK_FULL_IN.0);
+    Ok(MetricRule {
         figure: body.figure,
         limit: body.limit.map(|limit| limit.value).or(default),
-        spreads: body.spreads.unwrap_or(AlertRule::DEFAULT_SPREADS),
-        over: body.over.unwrap_or(AlertRule::DEFAULT_WINDOW),
-        at_least: body.at_least.unwrap_or(AlertRule::DEFAULT_MIN_EXECUTIONS),
+        spreads: body.spreads.unwrap_or(MetricRule::DEFAULT_SPREADS),
+        over: body.over.unwrap_or(MetricRule::DEFAULT_WINDOW),
+        at_least: body.at_least.unwrap_or(MetricRule::DEFAULT_MIN_EXECUTIONS),
         tasks: body.tasks.map(Into::into).unwrap_or_default(),
         queue: body.queue,
     })
 }
 
-/// Parses an alert rule of any kind.
+/// Parses an alert rule.
 ///
 /// # Errors
 /// All validation errors, at least one.
-pub fn any_alert(node: Node<'_>) -> Result<AnyAlertRule, Vec<ValidationError>> {
+pub fn alert_rule(node: Node<'_>) -> Result<AlertRule, Vec<ValidationError>> {
     let Some(figure) = node.field("figure").and_then(Node::string) else {
-        return alert(node).map(AnyAlertRule::Metric);
+        return metric_rule(node).map(AlertRule::Metric);
     };
     if figure == ResultRule::FIGURE {
-        return result_rule(node).map(AnyAlertRule::Result);
+        return result_rule(node).map(AlertRule::Result);
     }
     if figure == AlertMetric::Duration.word() && judges_each_run(node) {
-        return duration_rule(node).map(AnyAlertRule::Result);
+        return duration_rule(node).map(AlertRule::Result);
     }
     if HostMetric::WORDS.iter().any(|(word, _)| *word == figure) {
-        return host_rule(node).map(AnyAlertRule::Host);
+        return host_rule(node).map(AlertRule::Host);
     }
 
     // The figure decides which other fields there are, so they cannot be checked without it.
-    let figures: Vec<&str> = AnyAlertRule::figures().collect();
+    let figures: Vec<&str> = AlertRule::figures().collect();
     if !figures.contains(&figure.as_str()) {
         return Err(vec![ValidationError {
             pointer: "/figure".into(),
             detail: unknown_name_error(&figure, &figures),
         }]);
     }
-    alert(node).map(AnyAlertRule::Metric)
+    metric_rule(node).map(AlertRule::Metric)
 }
 
 pub(super) fn scope(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<TaskScope> {
@@ -202,14 +198,14 @@ mod tests {
     use super::*;
     use escapement_formats::json;
 
-    fn read(text: &str) -> Result<AlertRule, Vec<ValidationError>> {
-        alert(json::parse(text.as_bytes()).expect("JSON"))
+    fn read(text: &str) -> Result<MetricRule, Vec<ValidationError>> {
+        metric_rule(json::parse(text.as_bytes()).expect("JSON"))
     }
 
     #[test]
     fn only_the_metric_is_required_and_each_has_its_unit() {
         let rule = read(r#"{"figure": "running_time"}"#).expect("valid");
-        assert_eq!((rule.limit, rule.over), (None, AlertRule::DEFAULT_WINDOW));
+        assert_eq!((rule.limit, rule.over), (None, MetricRule::DEFAULT_WINDOW));
         for (text, limit) in [
             (r#"{"figure": "failure_rate", "limit": 0.2}"#, 200),
             (r#"{"figure": "lateness", "limit": "5s"}"#, 5_000),

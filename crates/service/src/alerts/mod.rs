@@ -29,7 +29,7 @@ pub use host_rule::{HostMetric, HostRule};
 pub use result_history::{ResultPoint, ResultSeries};
 pub use result_rule::ResultRule;
 pub use result_watch::ResultWatch;
-pub use rule::{AlertMetric, AlertRule, AnyAlertRule};
+pub use rule::{AlertMetric, AlertRule, MetricRule};
 pub use thresholds::{BASELINE_DAYS, BASELINE_EXECUTIONS, Samples};
 
 crate::feature::feature_service! {

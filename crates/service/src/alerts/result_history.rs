@@ -15,7 +15,7 @@ use escapement_security::Permission;
 use super::backtest::{FINDINGS_MAX, refused};
 use super::evaluation::{BacktestFinding, PAGE};
 use super::result_rule::{BASELINE_RESULTS, Baseline, Sample};
-use super::{AlertService, AnyAlertRule, ResultRule};
+use super::{AlertRule, AlertService, ResultRule};
 use crate::caller::{Caller, Consistency};
 use crate::error::ServiceError;
 use crate::offloading::LargeRead;
@@ -258,7 +258,7 @@ impl<'a> AlertService<'a> {
 }
 
 pub(super) fn result_rule_of(stored: &StoredAlert) -> Option<ResultRule> {
-    AnyAlertRule::from_stored(&stored.rule).ok()?.result().cloned()
+    AlertRule::from_stored(&stored.rule).ok()?.result().cloned()
 }
 
 fn series_of(

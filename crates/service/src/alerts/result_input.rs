@@ -10,7 +10,7 @@ use serde_json::Number;
 
 use super::input::{READ_ONLY, SPREADS_MAX, scope};
 use super::result_rule::BASELINE_RESULTS;
-use super::{AlertRule, ResultRule};
+use super::{MetricRule, ResultRule};
 use crate::notifications::TaskScope;
 
 const POINTER_HINT: &str = "a JSON Pointer to a number in the result, such as `/bytes`";
@@ -48,7 +48,7 @@ pub(super) fn result_rule(node: Node<'_>) -> Result<ResultRule, Vec<ValidationEr
             step,
             above,
             below,
-            spreads: spreads.unwrap_or(AlertRule::DEFAULT_SPREADS),
+            spreads: spreads.unwrap_or(MetricRule::DEFAULT_SPREADS),
             at_least: at_least.unwrap_or(ResultRule::DEFAULT_MIN_RESULTS),
             since,
             tasks,
@@ -95,7 +95,7 @@ pub(super) fn duration_rule(node: Node<'_>) -> Result<ResultRule, Vec<Validation
             below: None,
             spreads: fields
                 .read("spreads", errors, read::integer(1..=SPREADS_MAX))
-                .unwrap_or(AlertRule::DEFAULT_SPREADS),
+                .unwrap_or(MetricRule::DEFAULT_SPREADS),
             at_least: at_least.unwrap_or(DEFAULT_MIN_DURATIONS),
             since: fields.read("since", errors, Field::instant),
             tasks: fields.read("tasks", errors, scope).map(Into::into).unwrap_or_default(),
@@ -131,7 +131,7 @@ fn check_limits(rule: &ResultRule, errors: &mut ValidationErrors) {
         errors.add("/below", "`below` is greater than `above`, so every number would raise the alert");
     }
     for (name, is_set) in [
-        ("spreads", rule.spreads != AlertRule::DEFAULT_SPREADS),
+        ("spreads", rule.spreads != MetricRule::DEFAULT_SPREADS),
         ("at_least", rule.at_least != ResultRule::DEFAULT_MIN_RESULTS),
         ("since", rule.since.is_some() && rule.within.is_none()),
     ] {
@@ -166,13 +166,13 @@ mod tests {
     use escapement_formats::json;
     use serde_json::{Value, json};
 
-    use crate::alerts::AnyAlertRule;
-    use crate::alerts::input::any_alert;
+    use crate::alerts::AlertRule;
+    use crate::alerts::input::alert_rule;
 
-    fn read(rule: &Value) -> Result<AnyAlertRule, Vec<String>> {
+    fn read(rule: &Value) -> Result<AlertRule, Vec<String>> {
         let text = rule.to_string();
         let errors = |errors: Vec<json::ValidationError>| errors.into_iter().map(|it| it.pointer).collect();
-        any_alert(json::parse(text.as_bytes()).expect("JSON")).map_err(errors)
+        alert_rule(json::parse(text.as_bytes()).expect("JSON")).map_err(errors)
     }
 
     #[test]
@@ -180,7 +180,7 @@ mod tests {
         let valid = json!({ "figure": "result", "pointer": "/n", "below": 1.5, "tasks": { "names": ["a"] } });
         let rule = read(&valid).expect("valid");
         assert_eq!(read(&rule.clone().into_json()), Ok(rule.clone()));
-        assert_eq!(AnyAlertRule::from_stored(&rule.to_stored().expect("JSON")).ok(), Some(rule));
+        assert_eq!(AlertRule::from_stored(&rule.to_stored().expect("JSON")).ok(), Some(rule));
 
         for (field, value, pointer) in [
             ("figure", json!("results"), "/figure"),

@@ -356,7 +356,7 @@ impl UsualRange {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::alerts::input::any_alert;
+    use crate::alerts::input::alert_rule;
 
     const GB: f64 = 1e9;
 
@@ -364,7 +364,7 @@ mod tests {
     fn judge_nights(definition: &str, values: &[f64]) -> Reading {
         let node = json::parse(definition.as_bytes()).expect("JSON");
         let rule =
-            crate::alerts::input::any_alert(node).expect("valid").result().expect("on each run").clone();
+            crate::alerts::input::alert_rule(node).expect("valid").result().expect("on each run").clone();
         let sample = |(night, value): (i64, &f64)| {
             let at = Timestamp(night * 86_400_000);
             let (task, execution) = (TaskId(1), ExecutionId(1));
@@ -429,7 +429,7 @@ mod tests {
 
     fn rule(fields: &str) -> ResultRule {
         let text = format!(r#"{{"figure": "result", "tasks": {{"names": ["a"]}}, {fields}}}"#);
-        let rule = any_alert(json::parse(text.as_bytes()).expect("JSON")).expect("valid");
+        let rule = alert_rule(json::parse(text.as_bytes()).expect("JSON")).expect("valid");
         rule.result().expect("a rule on results").clone()
     }
 

@@ -10,8 +10,8 @@ use escapement_formats::json;
 use escapement_security::Role;
 use serde_json::{Value, json};
 
-use super::input::any_alert;
-use super::{AnyAlertRule, ResultWatch};
+use super::input::alert_rule;
+use super::{AlertRule, ResultWatch};
 use crate::Caller;
 use crate::testing::{TestNode, caller};
 
@@ -30,11 +30,11 @@ struct Scene {
     seen: usize,
 }
 
-fn rule(mut fields: Value) -> AnyAlertRule {
+fn rule(mut fields: Value) -> AlertRule {
     fields["figure"] = "result".into();
     fields["pointer"] = "/bytes".into();
     fields["tasks"] = json!({ "names": ["dump"] });
-    any_alert(json::parse(fields.to_string().as_bytes()).expect("JSON")).expect("valid")
+    alert_rule(json::parse(fields.to_string().as_bytes()).expect("JSON")).expect("valid")
 }
 
 fn noop() -> Value {
@@ -59,17 +59,19 @@ impl Scene {
     }
 
     async fn put(&self, fields: Value) {
-        self.node
-            .service
-            .alert_service()
-            .put_any_alert(&self.ada, "size", rule(fields))
-            .await
-            .expect("saved");
+        self.node.service.alert_service().put_alert(&self.ada, "size", rule(fields)).await.expect("saved");
     }
 
     async fn begin(&self) -> ExecutionId {
         self.node.advance(1_000);
-        self.node.service.task_service().run_task(&self.ada, self.task).await.expect("started").id
+        self.node
+            .service
+            .task_service()
+            .start_job(&self.ada, self.task, None)
+            .await
+            .expect("started")
+            .first
+            .id
     }
 
     fn succeed(&self, execution: ExecutionId, result: &Value) {
@@ -130,7 +132,7 @@ async fn a_later_result_hides_no_wrong_one_and_a_new_leader_repeats_no_alert() {
 
     let alerts = scene.node.service.alert_service();
     let range = (Timestamp(0), Timestamp(scene.node.service.now().0 + 1));
-    let tested = alerts.try_any_alert(&scene.ada, &rule(json!({})), range).await.expect("tested");
+    let tested = alerts.try_alert(&scene.ada, &rule(json!({})), range).await.expect("tested");
     let lengths: Vec<u64> = tested.iter().map(|found| found.to.since(found.from).0).collect();
     assert_eq!(lengths, [1_000, 1_000]);
 }
@@ -184,9 +186,9 @@ async fn each_item_of_a_step_has_its_own_baseline_and_a_missing_step_alerts() {
 async fn an_alert_about_a_long_run_hides_no_short_one() {
     let mut scene = Scene::start(noop(), json!({})).await;
     let short =
-        any_alert(json::parse(br#"{"figure": "duration", "short": true, "limit": "3m"}"#).expect("JSON"))
+        alert_rule(json::parse(br#"{"figure": "duration", "short": true, "limit": "3m"}"#).expect("JSON"))
             .expect("valid");
-    scene.node.service.alert_service().put_any_alert(&scene.ada, "size", short).await.expect("saved");
+    scene.node.service.alert_service().put_alert(&scene.ada, "size", short).await.expect("saved");
 
     for seconds in [60, 60, 60, 200, 2, 2] {
         let execution = scene.begin().await;

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use super::input::AlertLimit;
 use super::{HostMetric, HostRule, ResultRule};
-use crate::changes::alert_json;
 use crate::notifications::{TaskScope, input};
 
 /// A metric that a rule can watch.
@@ -70,9 +69,9 @@ impl Words for AlertMetric {
     }
 }
 
-/// The condition that triggers an alert.
+/// A rule on a metric of executions, queues or the disks of nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AlertRule {
+pub struct MetricRule {
     /// The metric to watch.
     pub figure: AlertMetric,
     /// The threshold, in the metric's unit. Without one, the rule detects anomalies.
@@ -90,7 +89,7 @@ pub struct AlertRule {
     pub queue: Option<String>,
 }
 
-impl AlertRule {
+impl MetricRule {
     /// Default evaluation window.
     pub const DEFAULT_WINDOW: Span = Span::hours(1);
     /// Default minimum number of executions.
@@ -112,13 +111,25 @@ impl AlertRule {
             _ => Span(value).to_string(),
         }
     }
+
+    fn into_json(self) -> Value {
+        json!({
+            "figure": self.figure.word(),
+            "limit": self.limit.map(|value| AlertLimit { figure: self.figure, value }.to_json()),
+            "spreads": self.spreads,
+            "over": self.over.to_string(),
+            "at_least": self.at_least,
+            "tasks": input::TaskScope::from(self.tasks),
+            "queue": self.queue,
+        })
+    }
 }
 
-/// A rule of any kind. [`AlertRule`] and [`AlertMetric`] are released, and cannot gain the fields of later kinds.
+/// The condition that raises an alert.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AnyAlertRule {
+pub enum AlertRule {
     /// A rule on a metric.
-    Metric(AlertRule),
+    Metric(MetricRule),
     /// A rule on a number in the results of tasks.
     Result(ResultRule),
     /// A rule on hosts.
@@ -129,7 +140,7 @@ pub enum AnyAlertRule {
 static ALL_TASKS: TaskScope =
     TaskScope { names: Vec::new(), labels: BTreeMap::new(), kinds: Vec::new(), opt_in: false };
 
-impl AnyAlertRule {
+impl AlertRule {
     /// The values of `figure`.
     pub fn figures() -> impl Iterator<Item = &'static str> {
         AlertMetric::WORDS
@@ -141,7 +152,7 @@ impl AnyAlertRule {
 
     /// The rule, if it is on a metric.
     #[must_use]
-    pub fn metric(&self) -> Option<&AlertRule> {
+    pub fn metric(&self) -> Option<&MetricRule> {
         if let Self::Metric(rule) = self { Some(rule) } else { None }
     }
 
@@ -186,12 +197,12 @@ impl AnyAlertRule {
     #[must_use]
     pub fn into_json(self) -> Value {
         let mut all = json!({
-            "figure": self.figure(), "limit": self.limit(), "spreads": AlertRule::DEFAULT_SPREADS,
+            "figure": self.figure(), "limit": self.limit(), "spreads": MetricRule::DEFAULT_SPREADS,
             "over": ResultRule::WINDOW, "at_least": ResultRule::DEFAULT_MIN_RESULTS, "queue": null,
             "tasks": input::TaskScope::from(self.tasks().clone()),
         });
         let rule = match self {
-            Self::Metric(rule) => return alert_json(rule),
+            Self::Metric(rule) => return rule.into_json(),
             Self::Result(rule) => rule,
             Self::Host(_) => return all,
         };

@@ -16,17 +16,17 @@ use escapement_security::Permission;
 
 use super::evaluation::alerts_caller;
 use super::input::alert_name;
-use super::{AlertMetric, AlertRule, AlertService, AnyAlertRule};
+use super::{AlertMetric, AlertRule, AlertService};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
 /// A snapshot of an alert rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AlertView<Rule = AlertRule> {
+pub struct AlertView {
     /// Its name.
     pub name: Arc<str>,
     /// The rule.
-    pub rule: Rule,
+    pub rule: AlertRule,
     /// Incremented on each change, starting at 1.
     pub version: u32,
     /// When it last changed.
@@ -37,28 +37,16 @@ pub struct AlertView<Rule = AlertRule> {
     pub raised: Vec<(Timestamp, AlertFinding, Option<String>)>,
 }
 
-impl AlertView<AnyAlertRule> {
-    fn of_metric(self) -> Option<AlertView> {
-        let Self { name, rule, version, updated_at, updated_by, raised } = self;
-        Some(AlertView { name, rule: rule.metric()?.clone(), version, updated_at, updated_by, raised })
-    }
-}
-
 fn no_such(name: &str) -> ServiceError {
     Rejection::NoSuchAlert { name: name.into(), since: Since }.into()
 }
 
-/// Reads a rule on a metric, and fails for any other.
-pub(crate) fn read_rule(stored: &StoredAlert) -> Result<AlertRule, ServiceError> {
-    serde_json::from_str(&stored.rule).map_err(|error| ServiceError::internal(error.to_string()))
-}
-
-pub(super) fn read_any_rule(stored: &StoredAlert) -> Result<AnyAlertRule, ServiceError> {
-    AnyAlertRule::from_stored(&stored.rule).map_err(|error| ServiceError::internal(error.to_string()))
+pub(super) fn read_rule(stored: &StoredAlert) -> Result<AlertRule, ServiceError> {
+    AlertRule::from_stored(&stored.rule).map_err(|error| ServiceError::internal(error.to_string()))
 }
 
 impl<'a> AlertService<'a> {
-    /// As [`Self::put_any_alert`], for a rule on a metric.
+    /// Creates or replaces an alert rule, and returns whether it is new.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -69,39 +57,6 @@ impl<'a> AlertService<'a> {
         name: &str,
         rule: AlertRule,
     ) -> Result<(AlertView, bool), ServiceError> {
-        let (view, is_new) = self.put_any_alert(caller, name, AnyAlertRule::Metric(rule)).await?;
-        Ok((view.of_metric().ok_or(ServiceError::Behind)?, is_new))
-    }
-
-    /// As [`Self::any_alert`], but only finds a rule on a metric.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn alert(self, caller: &Caller, name: &str) -> Result<AlertView, ServiceError> {
-        self.any_alert(caller, name).await?.of_metric().ok_or_else(|| no_such(name))
-    }
-
-    /// As [`Self::any_alerts`], but only lists the rules on metrics.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn alerts(self, caller: &Caller) -> Result<Vec<AlertView>, ServiceError> {
-        Ok(self.any_alerts(caller).await?.into_iter().filter_map(AlertView::of_metric).collect())
-    }
-
-    /// Creates or replaces an alert rule, and returns whether it is new.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn put_any_alert(
-        self,
-        caller: &Caller,
-        name: &str,
-        rule: AnyAlertRule,
-    ) -> Result<(AlertView<AnyAlertRule>, bool), ServiceError> {
         caller.may(Permission::ManageNotifications)?;
         alert_name(name)
             .map_err(|invalid: ValidationError| ServiceError::Invalid { faults: vec![invalid] })?;
@@ -131,11 +86,7 @@ impl<'a> AlertService<'a> {
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
-    pub async fn any_alert(
-        self,
-        caller: &Caller,
-        name: &str,
-    ) -> Result<AlertView<AnyAlertRule>, ServiceError> {
+    pub async fn alert(self, caller: &Caller, name: &str) -> Result<AlertView, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         self.view_alert(caller, name).await?.ok_or_else(|| no_such(name))
@@ -146,7 +97,7 @@ impl<'a> AlertService<'a> {
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
-    pub async fn any_alerts(self, caller: &Caller) -> Result<Vec<AlertView<AnyAlertRule>>, ServiceError> {
+    pub async fn alerts(self, caller: &Caller) -> Result<Vec<AlertView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let names: Vec<Arc<str>> = self.deps.machine.read(|replica| {
@@ -204,13 +155,9 @@ impl<'a> AlertService<'a> {
         self.deps.machine.read(|replica| replica.alerts().get(replica.tenant_number(tenant)?, name).cloned())
     }
 
-    async fn view_alert(
-        self,
-        caller: &Caller,
-        name: &str,
-    ) -> Result<Option<AlertView<AnyAlertRule>>, ServiceError> {
+    async fn view_alert(self, caller: &Caller, name: &str) -> Result<Option<AlertView>, ServiceError> {
         let Some(stored) = self.find_alert(caller.tenant(), name) else { return Ok(None) };
-        let rule = read_any_rule(&stored)?;
+        let rule = read_rule(&stored)?;
         let mut raised = Vec::new();
         for (at, finding) in stored.raised.values() {
             let reason = self.current_text(caller.tenant(), name, &stored, finding).await;

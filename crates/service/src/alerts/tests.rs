@@ -38,12 +38,19 @@ impl Scene {
     }
 
     async fn put(&self, rule: &str) -> Result<(), ServiceError> {
-        let rule = super::input::alert(json::parse(rule.as_bytes()).expect("JSON")).expect("valid");
+        let rule = super::input::alert_rule(json::parse(rule.as_bytes()).expect("JSON")).expect("valid");
         self.node.service.alert_service().put_alert(&self.ada, "rule", rule).await.map(drop)
     }
 
     async fn run(&self) -> ExecutionId {
-        self.node.service.task_service().run_task(&self.ada, self.task).await.expect("started").id
+        self.node
+            .service
+            .task_service()
+            .start_job(&self.ada, self.task, None)
+            .await
+            .expect("started")
+            .first
+            .id
     }
 
     async fn fold(&self) {
@@ -121,7 +128,7 @@ async fn a_running_time_leaves_out_the_wait_for_a_manual_retry() {
     scene.node.advance(6_000);
     scene.fold().await;
 
-    scene.node.service.execution_service().retry_execution(&scene.ada, run).await.expect("retried");
+    scene.node.service.execution_service().retry_execution(&scene.ada, run, false).await.expect("retried");
     scene.node.advance(1_000);
     scene.check().await;
     assert_eq!(scene.shown().await, [""; 0]);

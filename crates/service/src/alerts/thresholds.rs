@@ -7,7 +7,7 @@ use escapement_actors::projection::{ExecutionRow, MillisHistogram, Rollup};
 use escapement_domain::execution::state::Status;
 use escapement_domain::timestamp::{Span, Timestamp};
 
-use super::rule::{AlertMetric, AlertRule};
+use super::rule::{AlertMetric, MetricRule};
 
 /// Number of previous days that form the baseline.
 pub const BASELINE_DAYS: u64 = 14;
@@ -76,7 +76,7 @@ fn median_of(values: &mut [u64]) -> u64 {
     values[values.len() / 2]
 }
 
-impl AlertRule {
+impl MetricRule {
     /// Returns the execution's value for the rule's metric, if it has one.
     #[must_use]
     pub fn value_of(&self, row: &ExecutionRow) -> Option<u64> {
@@ -249,11 +249,19 @@ mod tests {
     const DAY: i64 = 86_400_000;
     const NOW: Timestamp = Timestamp(20 * DAY);
 
-    fn rule(metric: AlertMetric, limit: Option<u64>) -> AlertRule {
-        let spreads = AlertRule::DEFAULT_SPREADS;
-        let over = AlertRule::DEFAULT_WINDOW;
+    fn rule(metric: AlertMetric, limit: Option<u64>) -> MetricRule {
+        let spreads = MetricRule::DEFAULT_SPREADS;
+        let over = MetricRule::DEFAULT_WINDOW;
         let at_least = 10;
-        AlertRule { figure: metric, limit, spreads, over, at_least, tasks: TaskScope::default(), queue: None }
+        MetricRule {
+            figure: metric,
+            limit,
+            spreads,
+            over,
+            at_least,
+            tasks: TaskScope::default(),
+            queue: None,
+        }
     }
 
     /// Ten executions in the last hour of each day. The last day ends now.
@@ -266,7 +274,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(rule: &AlertRule, values: &[u64], expected: Option<&str>) {
+    fn check(rule: &MetricRule, values: &[u64], expected: Option<&str>) {
         assert_eq!(rule.evaluate(&days(values), NOW).as_deref(), expected, "{values:?}");
     }
 
@@ -279,7 +287,7 @@ mod tests {
             &[61_000],
             Some("median duration of 10 executions was 1m1s in the last 1h; the threshold is 1m"),
         );
-        let few = AlertRule { at_least: 11, ..rule };
+        let few = MetricRule { at_least: 11, ..rule };
         check(&few, &[61_000], None);
     }
 
@@ -301,7 +309,7 @@ mod tests {
     #[test]
     fn a_queue_is_too_long_or_its_head_too_old() {
         let waited = [Span::seconds(5), Span::seconds(90), Span::seconds(7)];
-        let long = AlertRule { queue: Some("suites".into()), ..rule(AlertMetric::QueueLength, Some(2)) };
+        let long = MetricRule { queue: Some("suites".into()), ..rule(AlertMetric::QueueLength, Some(2)) };
         let message = "executions waiting for a worker in queue suites: 3; the threshold is 2";
         assert_eq!(long.evaluate_queue(&waited).as_deref(), Some(message));
         assert_eq!(long.evaluate_queue(&waited[1..]), None);

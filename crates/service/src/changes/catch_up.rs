@@ -8,10 +8,9 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::change::Subject;
 use escapement_domain::command::{Idempotency, Request};
-use escapement_domain::extension::BackfillExtension;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::response::Rejection;
-use escapement_domain::start::{StartRequest, Way};
+use escapement_domain::start::{BackfillValues, StartRequest, Way};
 use escapement_domain::task::definition::Overlap;
 
 use super::suppressed::Findings;
@@ -76,14 +75,8 @@ impl<'a> ChangeService<'a> {
         let instants = occurrences.instants.clone();
         let mut caller = Caller { idempotency: None, ..caller.clone() };
         let request = if let Some(as_of) = as_of {
-            StartRequest::CatchUp {
-                task,
-                instants,
-                concurrency: 1,
-                as_of,
-                values: BackfillExtension::default(),
-            }
-            .into()
+            StartRequest::CatchUp { task, instants, concurrency: 1, as_of, values: BackfillValues::default() }
+                .into()
         } else if self.task_service().require_task(&caller, task).await?.rules.overlap == Overlap::Allow {
             // Requests that have read the same backfills have one key and different digests, so only the first is accepted.
             let key = format!("\n\nundo {change} {task} {}", occurrences.fence).into();

@@ -8,7 +8,6 @@ use escapement_boxed::boxed;
 use escapement_domain::alert::AlertEvent;
 use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::event::{Event, PlacementEvent};
-use escapement_domain::extension::EventExtension;
 use escapement_domain::hook::HookEvent;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::notification::NotificationEvent;
@@ -78,7 +77,7 @@ fn creates(event: &Event) -> bool {
         event,
         Event::TaskCreated { .. }
             | Event::CalendarPut { version: 1, .. }
-            | Event::Extension(EventExtension::Exemption(..))
+            | Event::Exemption { .. }
             | Event::Placement(PlacementEvent::GatePut { version: 1, .. })
             | Event::Notification(NotificationEvent::Put { version: 1, .. })
             | Event::Alert(AlertEvent::Put { version: 1, .. })
@@ -117,7 +116,7 @@ impl ChangePart {
                 self.action = "restored"
             }
             Event::Security(SecurityEvent::SecretPut { .. }) => {}
-            Event::Extension(EventExtension::PoolMembers(_, members, _)) => {
+            Event::PoolMembers { members, .. } => {
                 self.after = self.after.take().map(|pool| pool.with_members(members));
             }
             event if let Some((_, mut after)) = Subject::set_by(event) => {

@@ -16,7 +16,7 @@ mod values;
 pub use self::history::{Change, ChangePage, ChangePart, UNDO_PREFIX};
 pub use self::suppressed::SuppressedOccurrences;
 pub use self::undo::{Reversal, UndoOptions, Undone};
-pub use self::values::{alert_json, notification_json};
+pub use self::values::notification_json;
 
 crate::feature::feature_service! {
     /// Changes of tasks and settings.

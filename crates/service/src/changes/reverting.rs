@@ -27,7 +27,7 @@ use escapement_security::CustomRoles;
 use super::undo::refusal;
 use super::{ChangeService, Reversal};
 use crate::access::grants::WantedGrant;
-use crate::alerts::AnyAlertRule;
+use crate::alerts::AlertRule;
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::limits::pools::PoolDefinition;
@@ -136,8 +136,8 @@ impl<'a> ChangeService<'a> {
                 self.notification_service().put_notification(caller, name, input).await.map(drop)
             }
             (_, Saved::Alert(rule)) => {
-                let rule = AnyAlertRule::from_stored(rule).map_err(|_| unreadable())?;
-                self.alert_service().put_any_alert(caller, name, rule).await.map(drop)
+                let rule = AlertRule::from_stored(rule).map_err(|_| unreadable())?;
+                self.alert_service().put_alert(caller, name, rule).await.map(drop)
             }
             (_, Saved::Hook(hook, credentials)) => {
                 let credentials = self

@@ -10,8 +10,7 @@ use serde_json::{Value, json};
 
 use super::{ChangePart, ChangeService};
 use crate::access::task_rights::OwnedTask;
-use crate::alerts::input::AlertLimit;
-use crate::alerts::{AlertRule, AnyAlertRule};
+use crate::alerts::AlertRule;
 use crate::caller::Caller;
 use crate::notifications::input::{Escalation, TaskScope};
 use crate::notifications::service::NotificationInput;
@@ -32,20 +31,6 @@ pub fn notification_json(NotificationInput { mut rule, ways }: NotificationInput
         "calendars": rule.calendars,
         "channel": ways.channel,
         "escalate": ways.escalate.into_iter().map(Escalation::from).collect::<Vec<_>>(),
-    })
-}
-
-/// An alert rule as a file has it, with all defaults.
-#[must_use]
-pub fn alert_json(rule: AlertRule) -> Value {
-    json!({
-        "figure": rule.figure.word(),
-        "limit": rule.limit.map(|value| AlertLimit { figure: rule.figure, value }.to_json()),
-        "spreads": rule.spreads,
-        "over": rule.over.to_string(),
-        "at_least": rule.at_least,
-        "tasks": TaskScope::from(rule.tasks),
-        "queue": rule.queue,
     })
 }
 
@@ -128,7 +113,7 @@ impl ChangeService<'_> {
                     ways: if may_manage { ways.hidden() } else { ways.hidden_from_viewers() },
                 })
             }
-            (_, Saved::Alert(rule)) => AnyAlertRule::from_stored(rule).ok()?.into_json(),
+            (_, Saved::Alert(rule)) => AlertRule::from_stored(rule).ok()?.into_json(),
             (_, Saved::Hook(hook, _)) => json!({
                 "verify": hook.verify.word(), "event": hook.event, "types": hook.types, "sender": hook.sender, "subjects": hook.subjects,
             }),

@@ -21,7 +21,6 @@ const REPAIR_POLLS: u32 = 20;
 const REPAIR_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns a reader of this node's events for a backup.
-#[must_use]
 pub fn events_of(read_models: Arc<dyn ReadModels>) -> Events {
     Box::new(move |tenant, after| {
         let query = EventQuery { after, limit: RECORDS_PER_BATCH, from: None, to: None };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use escapement_actors::disk_space::{DiskSpaceWatch, Level};
 use escapement_actors::host_samples::{AgedSamples, HostSample, SAMPLE_INTERVAL, SampleQuery};
 use escapement_actors::intent::Intent;
-use escapement_actors::ports::{DiskUse, DiskUseExtension};
+use escapement_actors::ports::{DiskUse, OtherDiskUse};
 use escapement_actors::worker::clocks::TOLERANCE_MS;
 use escapement_boxed::boxed;
 use escapement_domain::activity::ActivityKind;
@@ -41,7 +41,7 @@ pub trait Cluster: Send + Sync + 'static {
         Box::pin(std::future::ready(BTreeMap::new()))
     }
     /// Requests the disk usage that the status has no fields for. Members of older releases report none.
-    fn disk_extensions(&self) -> BoxFuture<'static, BTreeMap<NodeId, DiskUseExtension>> {
+    fn other_disk_use(&self) -> BoxFuture<'static, BTreeMap<NodeId, OtherDiskUse>> {
         Box::pin(std::future::ready(BTreeMap::new()))
     }
     /// Keeps a host's sample on this node, and returns the time until the next one is wanted.
@@ -150,9 +150,9 @@ impl DiskStatus {
 
     /// The bytes of all kinds.
     #[must_use]
-    pub fn used_bytes(&self, extension: Option<&DiskUseExtension>) -> u64 {
+    pub fn used_bytes(&self, besides: Option<&OtherDiskUse>) -> u64 {
         let DiskUse { raft_log, snapshots, event_log, read_models, output } = self.used;
-        let DiskUseExtension { workspaces, other } = extension.copied().unwrap_or_default();
+        let OtherDiskUse { workspaces, other } = besides.copied().unwrap_or_default();
         raft_log + snapshots + event_log + read_models + output + workspaces + other
     }
 }
@@ -326,12 +326,12 @@ impl<'a> ClusterService<'a> {
     /// # Errors
     /// [`ServiceError::Denied`].
     #[boxed('a)]
-    pub async fn disk_extensions(
+    pub async fn other_disk_use(
         self,
         caller: &Caller,
-    ) -> Result<BTreeMap<NodeId, DiskUseExtension>, ServiceError> {
+    ) -> Result<BTreeMap<NodeId, OtherDiskUse>, ServiceError> {
         caller.may(Permission::Read).or_else(|_| caller.may(Permission::ManageCluster))?;
-        Ok(self.deps.cluster.disk_extensions().await)
+        Ok(self.deps.cluster.other_disk_use().await)
     }
 
     pub(crate) async fn group_status(self) -> ClusterStatus {

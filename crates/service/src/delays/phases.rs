@@ -4,8 +4,8 @@ use escapement_domain::agent::instance::Acceptance;
 use escapement_domain::agent::{AgentEvent, agent_id};
 use escapement_domain::change::Subject;
 use escapement_domain::event::{Event, ReleaseCause, RequeueCause};
+use escapement_domain::execution::binding::StartOptions;
 use escapement_domain::execution::state::{Holder, Status};
-use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
@@ -121,7 +121,7 @@ fn from_events(records: &[Record], needs_acceptance: bool, behalf: Option<&str>)
             _ => {}
         }
         let phase = match event {
-            Event::TaskScheduled { binding: Some(binding), .. } if binding.extension.delay.is_some() => {
+            Event::TaskScheduled { binding: Some(binding), .. } if binding.options.delay.is_some() => {
                 Phase::Delayed
             }
             _ if let Some(StartEvent::DelayEnded(..) | StartEvent::Yielded(..)) = event.start_event() => {
@@ -231,7 +231,7 @@ impl Tracer<'_> {
         let (Some(mut from), end) = (row.fired_at, row.finished_at.unwrap_or(self.now)) else {
             return Ok(Vec::new());
         };
-        let options = BindingExtension::of(row.binding.as_deref());
+        let options = StartOptions::of(row.binding.as_deref());
         let behalf = options.rollout_host.as_deref().filter(|_| row.bound_host().is_none());
         let may_be_held = row.bound_host().is_some()
             || behalf.is_some()

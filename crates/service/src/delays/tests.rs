@@ -53,7 +53,7 @@ async fn an_explanation_stays_the_same_when_its_task_becomes_busy() {
 
     let body = format!(r#"{{"runs":[{}]}}"#, ["{}"; 550].join(","));
     for _ in 0..2 {
-        tasks.run_task_many(&ada, task, json::parse(body.as_bytes()).expect("JSON")).await.expect("started");
+        tasks.start_jobs(&ada, task, json::parse(body.as_bytes()).expect("JSON")).await.expect("started");
     }
     assert_eq!(format!("{:?}", explain().await), format!("{quiet:?}"));
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::deadline::Deadline;
+use escapement_domain::execution::binding::StartOptions;
 use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::replica::slots::Slots;
 use escapement_domain::schedule::jitter_of;
@@ -332,7 +332,7 @@ impl<'a> Tracer<'a> {
         let is_approval =
             rules.as_ref().is_some_and(|it| matches!(it.requirement, Requirement::Approval { .. }));
         let awaited = self.awaited(row);
-        let waits_for_key = BindingExtension::of(row.binding.as_deref()).key.is_some()
+        let waits_for_key = StartOptions::of(row.binding.as_deref()).key.is_some()
             && rules.as_ref().is_some_and(|it| it.overlap == Overlap::Allow);
 
         let mut has_begun = false;

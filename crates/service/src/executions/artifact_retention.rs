@@ -42,7 +42,7 @@ impl ArtifactRetention {
             return Ok(*keep);
         }
         let definition = self.read_models.last_definition(tenant, task)?;
-        let own = definition.and_then(|it| it.extension.keep_artifacts.or(it.keep_executions));
+        let own = definition.and_then(|it| it.keep_artifacts.or(it.keep_executions));
         Ok(*self.known.lock().entry((tenant, task)).or_insert(own.unwrap_or(self.default)))
     }
 

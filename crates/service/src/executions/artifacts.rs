@@ -290,7 +290,6 @@ impl<'a> ExecutionService<'a> {
     }
 
     /// Streams an artifact from the node that has it. The caller checks permissions.
-    #[must_use]
     pub fn artifact_content(self, view: &ArtifactView) -> ArtifactContent {
         let service = self.0.clone();
         view.content(move |range| {

@@ -9,7 +9,6 @@ use escapement_domain::bulk_operation::{BatchOutcome, BulkAction, BulkEvent, Bul
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::extension::{AcceptedExtension, RejectionExtension};
 use escapement_domain::grant::GROUP_SUBJECT;
 use escapement_domain::identifier::CommandId;
 use escapement_domain::replica::Replica;
@@ -25,7 +24,7 @@ use crate::read_models::EventQuery;
 use crate::tasks::authorship::key_of;
 
 fn no_such_operation() -> ServiceError {
-    Rejection::Extension(RejectionExtension::NoSuchBulkOperation(Since)).into()
+    Rejection::NoSuchBulkOperation(Since).into()
 }
 
 impl<'a> ExecutionService<'a> {
@@ -105,9 +104,7 @@ impl<'a> ExecutionService<'a> {
 
         let request = BulkRequest::Start(Box::new(operation));
         match self.execute(caller, Intent::Shared(request.into())).await?.accepted {
-            Accepted::Extension(AcceptedExtension::BulkOperation(id, _)) => {
-                self.visible_operation(caller, id)
-            }
+            Accepted::BulkOperation(id, _) => self.visible_operation(caller, id),
             other => {
                 Err(ServiceError::internal(format!("unexpected response to a bulk operation: {other:?}")))
             }

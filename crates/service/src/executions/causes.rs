@@ -97,7 +97,7 @@ impl Failure {
 #[must_use]
 pub fn allows_failure(plan: Option<&Plan>, row: &ExecutionRow) -> bool {
     let Occurrence::Step { step, .. } = row.occurrence else { return false };
-    plan.and_then(|plan| plan.steps.get(usize::from(step))).is_some_and(|it| it.step.extension.allows_failure)
+    plan.and_then(|plan| plan.steps.get(usize::from(step))).is_some_and(|it| it.step.options.allows_failure)
         && !lacked_inputs(row)
 }
 

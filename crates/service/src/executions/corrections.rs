@@ -10,7 +10,6 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::binding::Binding;
-use escapement_domain::extension::RejectionExtension;
 use escapement_domain::json::Json;
 use escapement_domain::limits::{NAME_BYTES_MAX, PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX};
 use escapement_domain::response::Rejection;
@@ -218,8 +217,8 @@ impl ExecutionService<'_> {
         (version, definition): (u32, &Sealed),
     ) -> Result<CorrectedBinding, ServiceError> {
         let mut binding = row.binding.clone();
-        if let Some(binding) = binding.as_mut().filter(|it| it.extension.is_corrected) {
-            Arc::make_mut(binding).extension.change(|options| options.is_corrected = false);
+        if let Some(binding) = binding.as_mut().filter(|it| it.options.is_corrected) {
+            Arc::make_mut(binding).options.change(|options| options.is_corrected = false);
         }
         let own = self.correction.as_deref().filter(|_| row.calling_run().is_none());
         if own.is_some() {
@@ -259,9 +258,7 @@ impl ExecutionService<'_> {
         if let Some(name) =
             values.keys().find(|name| !declared.contains_key(*name) && row.calling_run().is_none())
         {
-            return Err(
-                Rejection::Extension(RejectionExtension::LostValue(name.as_str().into(), Since)).into()
-            );
+            return Err(Rejection::LostValue(name.as_str().into(), Since).into());
         }
         if let Some(problem) = misfit(&declared, values.clone()).filter(|_| !is_plain_call) {
             let remedy = if row.calling_run().is_some() {
@@ -282,7 +279,7 @@ impl ExecutionService<'_> {
         let is_corrected = own.is_some() || row.workflow.is_some();
         if !changed.is_empty() || is_corrected {
             let binding = Arc::make_mut(binding.get_or_insert_default());
-            binding.extension.change(|options| {
+            binding.options.change(|options| {
                 options.is_corrected = is_corrected;
                 given.extend(options.given_defaults.iter().flat_map(|names| names.iter().cloned()));
                 given.retain(|name| {

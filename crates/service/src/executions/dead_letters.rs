@@ -118,7 +118,7 @@ impl<'a> ExecutionService<'a> {
         let mut outcomes = Vec::with_capacity(executions.len());
         for (_, id) in executions {
             let caller = Caller { idempotency: key_for(caller, id), ..caller.clone() };
-            outcomes.push((id, self.retry_execution(&caller, id).await));
+            outcomes.push((id, self.retry_execution(&caller, id, false).await));
         }
         outcomes
     }

@@ -312,26 +312,13 @@ impl<'a> ExecutionService<'a> {
         }
     }
 
-    /// Gives an ended execution another attempt.
+    /// Gives an ended execution another attempt. If that is forced, a step that was skipped by its condition runs
+    /// regardless, and so does an occurrence that was made up or resolved.
     ///
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn retry_execution(
-        self,
-        caller: &Caller,
-        id: ExecutionId,
-    ) -> Result<Arc<ExecutionRow>, ServiceError> {
-        self.retry_execution_with(caller, id, false).await
-    }
-
-    /// As [`Self::retry_execution`]. If it is forced, a step that was skipped by its condition runs regardless, and so
-    /// does an occurrence that was made up or resolved.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn retry_execution_with(
         self,
         caller: &Caller,
         id: ExecutionId,

@@ -4,7 +4,6 @@
 
 use escapement_boxed::boxed;
 use escapement_domain::event::Event;
-use escapement_domain::extension::AcceptedExtension;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::response::Accepted;
 use escapement_security::Permission;
@@ -36,7 +35,7 @@ fn started_with(event: &Event, key: &str) -> Option<ExecutionId> {
     let Event::CommandAnswered { idempotency: Some(idempotency), answer, .. } = event else { return None };
     match answer.outcome.as_ref().ok().filter(|_| *idempotency.key == *key)? {
         Accepted::Execution { execution, .. } => Some(*execution),
-        Accepted::Extension(AcceptedExtension::Started(jobs, _)) => Some(jobs.first()?.execution),
+        Accepted::Started(jobs, _) => Some(jobs.first()?.execution),
         _ => None,
     }
 }

@@ -16,10 +16,10 @@ use escapement_formats::json::escaped;
 /// The pointers into the payload that a task's filter compares.
 pub(super) fn filter_pointers(definition: &Definition) -> Vec<String> {
     let mut pointers = Vec::new();
-    for (part, extension) in definition.triggers() {
+    for (part, options) in definition.triggers() {
         let Trigger::Event { filter, .. } = part else { continue };
         pointers.extend(filter.keys().cloned());
-        pointers.extend(extension.filter.iter().flat_map(expression_pointers));
+        pointers.extend(options.filter.iter().flat_map(expression_pointers));
     }
     pointers
 }
@@ -36,7 +36,7 @@ pub(super) fn execution_pointers(definition: &Definition) -> Vec<String> {
         }));
     }
 
-    let expressions = definition.action.steps().iter().filter_map(|step| step.extension.expression.as_ref());
+    let expressions = definition.action.steps().iter().filter_map(|step| step.options.expression.as_ref());
     let pointers = into_cause.into_iter().filter_map(|pointer| within_payload(pointer)).map(str::to_owned);
     pointers.chain(expressions.flat_map(expression_pointers)).collect()
 }
@@ -128,7 +128,7 @@ mod tests {
         step.condition = ["/event/payload/if", "/steps/b/status"].map(|at| (at.into(), "1".into())).into();
         step.matrix.insert("x".into(), Axis::From("/event/payload/axis".into()));
         let expression = Expression::parse("has(event.payload['a/b'][0].c) && event.name == ''", &["event"]);
-        step.extension.change(|extension| extension.expression = expression.ok());
+        step.options.change(|options| options.expression = expression.ok());
         let mut definition =
             Definition::new("t", Trigger::Manual, Action::Workflow { steps: vec![step], since: Since });
         definition.inputs = [("/a".into(), "/event".into()), ("/b".into(), "/event/name".into())].into();

@@ -8,6 +8,7 @@ use escapement_domain::hook::{Hook, Verification};
 use escapement_domain::json::Json;
 use escapement_domain::record::Hash;
 use escapement_formats::json;
+use escapement_formats::text::trim_bom;
 use escapement_security::webhook::WebhookRequest;
 
 use super::delivery::DeliveryError;
@@ -139,7 +140,7 @@ fn body_of(request: WebhookRequest<'_>) -> Result<Json, DeliveryError> {
         Some(_) => url::form_urlencoded::parse(request.body).next().map(|(_, value)| value),
         None => std::str::from_utf8(request.body).ok().map(Cow::Borrowed),
     };
-    if let Some(body) = text.as_deref().and_then(|text| Json::parse(text.trim_start_matches('\u{feff}'))) {
+    if let Some(body) = text.as_deref().and_then(|text| Json::parse(trim_bom(text))) {
         return Ok(body);
     }
     // curl labels everything as a form, also JSON with a mistake.

@@ -6,7 +6,6 @@ use escapement_domain::by_date::DateRequest;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
-use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::{Entry, REASON_BYTES_MAX, Resolution, Verdict};
 use escapement_domain::replica::Replica;
@@ -88,8 +87,9 @@ impl<'a> LedgerService<'a> {
     ) -> Result<Entry, ServiceError> {
         self.require(Capability::ResolvedRuns, "resolving a run that was not scheduled").await?;
         if self.task_service().find_task(caller.tenant(), task).is_some_and(|task| task.failures > 0) {
-            let request = RequestExtension::Resolve(task, run.scheduled_at, reason.into(), Since);
-            self.execute(caller, Intent::Shared(Request::Extension(request))).await?;
+            let request =
+                Request::Resolve { task, at: run.scheduled_at, reason: reason.into(), since: Since };
+            self.execute(caller, Intent::Shared(request)).await?;
         }
 
         let by = caller.principal.subject.as_str().into();
@@ -120,7 +120,7 @@ impl<'a> LedgerService<'a> {
         let reason = reason.into();
         let request = match self.deps.machine.supports(Capability::RunRoles) {
             true => DateRequest::Resolve { task, at, date: entry.day, reason, as_of, since: Since }.into(),
-            false => Request::Extension(RequestExtension::Resolve(task, at, reason, Since)),
+            false => Request::Resolve { task, at, reason, since: Since },
         };
         self.execute(caller, Intent::Shared(request)).await?;
         self.await_applied_history().await.map(drop)

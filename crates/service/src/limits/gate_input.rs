@@ -39,16 +39,6 @@ pub(super) const READ_ONLY: [&str; 13] = [
 ];
 
 request_body! {
-    /// The capacity of a pool.
-    #[derive(Debug, ToSchema)]
-    pub struct PoolCapacity("a pool") ignoring READ_ONLY {
-        /// The number of units.
-        #[schema(minimum = 0, maximum = 1_000_000, example = 4)]
-        capacity: u32 = required(read::integer(0..=CAPACITY_MAX)),
-    }
-}
-
-request_body! {
     /// The concurrency and the rate of a limit. A request needs at least one of them.
     #[derive(Debug, ToSchema)]
     pub struct LimitCapacity("a limit") ignoring READ_ONLY {

@@ -9,7 +9,6 @@ use escapement_documents::tasks::memory_size;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Client, Request};
-use escapement_domain::extension::{RejectionExtension, RequestExtension};
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_domain::memory::{MemoryLimits, MemoryRequest, MemorySettings, MemoryUsage};
 use escapement_domain::replica::Replica;
@@ -104,14 +103,8 @@ impl<'a> LimitService<'a> {
     ) -> Result<MemoryView, ServiceError> {
         caller.may(Permission::ManageCluster)?;
         self.require(Capability::MemoryLimits, "memory limits").await?;
-        self.execute(
-            caller,
-            Intent::Shared(Request::Extension(RequestExtension::Memory(
-                MemoryRequest::Configure(settings),
-                Since,
-            ))),
-        )
-        .await?;
+        self.execute(caller, Intent::Shared(Request::Memory(MemoryRequest::Configure(settings), Since)))
+            .await?;
         Ok(self.deps.machine.read(|replica| view(replica, caller)))
     }
 
@@ -125,12 +118,7 @@ impl<'a> LimitService<'a> {
         node: NodeId,
         request: MemoryRequest,
     ) -> Result<(), ServiceError> {
-        self.execute(
-            &node_caller(node),
-            Intent::Shared(Request::Extension(RequestExtension::Memory(request, Since))),
-        )
-        .await
-        .map(drop)
+        self.execute(&node_caller(node), Intent::Shared(Request::Memory(request, Since))).await.map(drop)
     }
 
     /// A warning for each high account that the caller may see.
@@ -174,9 +162,7 @@ impl Service {
                 Intent::CreateTask(_)
                 | Intent::CreateTasks(_)
                 | Intent::StageTasks { .. }
-                | Intent::Backfill { .. } => {
-                    Rejection::Extension(RejectionExtension::MemoryFull(pressure, Since))
-                }
+                | Intent::Backfill { .. } => Rejection::MemoryFull(pressure, Since),
             };
             replica.window().recall(client, Some(tenant)).is_none().then_some(rejection)
         })

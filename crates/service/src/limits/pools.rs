@@ -8,7 +8,6 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Request;
-use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::{CAPACITY_MAX, NAME_BYTES_MAX, POOL_MEMBERS_MAX};
 use escapement_domain::replica::placement::ConcurrencyLimit;
@@ -151,8 +150,8 @@ impl<'a> LimitService<'a> {
         };
 
         self.require(Capability::PoolMembers, "members of pools").await?;
-        let request = RequestExtension::PutPool(name.into(), capacity, members, Since);
-        self.submit_gate(caller, pool, Request::Extension(request)).await
+        let request = Request::PutPool { name: name.into(), capacity, members, since: Since };
+        self.submit_gate(caller, pool, request).await
     }
 
     /// The members of a pool. The caller has read the pool.

@@ -86,7 +86,7 @@ impl MonitorService<'_> {
         let task = self.task_service().task(caller, id).await?;
         let Some(next) = task.next_fire_at.filter(|next| next.since(now) <= EARLY_PING_MAX && *next > now)
         else {
-            return Ok(self.task_service().run_task(caller, id).await?.id);
+            return Ok(self.task_service().start_job(caller, id, None).await?.first.id);
         };
         let mut applied = self.deps.machine.watch_applied();
         match self

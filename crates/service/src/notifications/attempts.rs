@@ -5,7 +5,7 @@ use escapement_domain::limits::EVENT_PAYLOAD_BYTES_MAX;
 use escapement_formats::json;
 use serde_json::json;
 
-use super::{Channel, DeliveryFailure, Message, NotificationService, Retry};
+use super::{Channel, DeliveryFailure, Message, NotificationService};
 use crate::caller::{Caller, fingerprint};
 use crate::error::ServiceError;
 use crate::workflows::publication_input::Publication;
@@ -28,7 +28,7 @@ impl NotificationService<'_> {
             Channel::Queue { queue } => self.queue_message(caller, &queue, message).await,
             channel => return self.deps.messenger.attempt(channel, message).await,
         };
-        delivered.map_err(|error| DeliveryFailure { error: error.to_string(), retry: Retry::WithBackoff })
+        delivered.map_err(|error| DeliveryFailure::temporary(error.to_string()))
     }
 
     /// Publishes a message as an event. Idempotent.

@@ -12,7 +12,7 @@ use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::incident::{IncidentRequest, Log, Outcome};
 use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 use escapement_domain::replica::Replica;
 use futures::future::join;
 
@@ -171,7 +171,7 @@ impl<'a> NotificationService<'a> {
         let mut backoff = RETRY_DELAY_MIN;
         let mut recorded = None;
         while self.await_turn(tenant, name, destination, number).await {
-            if planted::has(Bug::FreshMessageIds) {
+            if Bug::FreshMessageIds.is_planted() {
                 message.id = format!("{}/{}", message.id, self.now().0);
             }
             let started = self.clock().monotonic();
@@ -230,10 +230,10 @@ impl<'a> NotificationService<'a> {
         destination: &str,
         message: Message,
     ) -> Result<(), DeliveryFailure> {
-        let temporary = |error: String| DeliveryFailure { error, retry: Retry::WithBackoff };
-        let changed = || temporary("the notification was changed".into());
+        let changed = || DeliveryFailure::temporary("the notification was changed");
         let stored = self.stored_notification(caller.tenant(), name).ok_or_else(changed)?;
-        let routing = self.decrypt_channels(caller.tenant(), name, &stored).map_err(temporary)?;
+        let routing =
+            self.decrypt_channels(caller.tenant(), name, &stored).map_err(DeliveryFailure::temporary)?;
         self.attempt(caller, routing.channel_of(destination).ok_or_else(changed)?, message).await
     }
 

@@ -8,7 +8,7 @@ use lettre::message::{Attachment, Mailbox, MessageBuilder, MultiPart, SinglePart
 use lettre::transport::smtp::client::Certificate;
 
 use super::message::{Message, sha256_hex};
-use super::sending::DeliveryFailure;
+use super::sending::{DeliveryFailure, Retry};
 
 const PROFILE: Profile = Profile {
     // Leaves time to try a second address.
@@ -126,8 +126,9 @@ impl MailServer {
 }
 
 impl From<SmtpError> for DeliveryFailure {
-    fn from(SmtpError { message, is_permanent }: SmtpError) -> Self {
-        if is_permanent { Self::permanent(message) } else { Self::temporary(message) }
+    fn from(SmtpError { message, is_permanent, is_server_setting }: SmtpError) -> Self {
+        let retry = if is_permanent { Retry::Never } else { Retry::WithBackoff };
+        Self { error: message, retry, is_mail_server_setting: is_server_setting }
     }
 }
 

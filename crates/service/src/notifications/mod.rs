@@ -40,8 +40,8 @@ pub use link::ProblemLink;
 pub(crate) use mail::is_address;
 pub use mail::{MailServer, MailServerError};
 pub use message::{IncidentReference, Message, Phase, RenderedReport, Subject};
-pub use rule::{CLUSTER_EVENTS, EVENTS, Rule, TaskScope, notifiable_events};
-pub use sending::{DeliveryError, DeliveryFailure, Messenger, NullMessenger, Retry, Sender};
+pub use rule::{CLUSTER_EVENTS, Rule, TaskScope, notifiable_events};
+pub use sending::{DeliveryFailure, Messenger, Retry, Sender};
 pub(crate) use signals::describe_receiver;
 
 crate::feature::feature_service! {

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::incident::{Detail, IncidentRequest, Kind, Log, Signal, Subject, Tracker};
 use escapement_domain::limits::SIGNALS_PER_COMMAND_MAX;
@@ -111,7 +110,7 @@ impl<'a> Observer<'a> {
         if self.log == Log::Tenant {
             self.recent.note_signals(&signals);
             for record in records {
-                if let Event::Extension(EventExtension::Resolved(task, ..)) = record.event {
+                if let Event::Resolved { task, .. } = record.event {
                     self.recent.note_resolution(task, record);
                 }
             }

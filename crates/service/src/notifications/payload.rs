@@ -14,7 +14,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::task::action::{Action, Completion, HttpAction, ProcessAction};
 use escapement_domain::timestamp::Timestamp;
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 pub(super) use pagerduty::pagerduty;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Value, json};

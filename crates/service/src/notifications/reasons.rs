@@ -5,7 +5,6 @@ use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::alert::AlertEvent;
 use escapement_domain::event::{CorrectionEvent, Event, PlacementEvent, RequeueCause, ShardCheck};
-use escapement_domain::extension::EventExtension;
 use escapement_domain::lease::LeaseEvent;
 use escapement_domain::memory::MemoryEvent;
 use escapement_domain::record::Record;
@@ -76,11 +75,11 @@ pub(super) fn reason(record: &Record) -> String {
         Event::Corrected(CorrectionEvent::Shard { check: ShardCheck::Waiting, .. }) => {
             "this cluster runs nothing until it does (shards.wait_at_start)".into()
         }
-        Event::Extension(EventExtension::Memory(event, _)) => match **event {
+        Event::Memory(event, _) => match **event {
             MemoryEvent::High(pressure) => format!("{pressure}; see `escapement quota memory`"),
             _ => String::new(),
         },
-        Event::Extension(EventExtension::Resolved(_, at, reason, _)) => {
+        Event::Resolved { at, reason, .. } => {
             format!("{} closed the occurrence at {at}: {reason}", record.header.actor)
         }
         event if let Some(StartEvent::Overridden(_, _, reason)) = event.start_event() => reason.to_string(),

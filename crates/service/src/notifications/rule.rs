@@ -46,12 +46,11 @@ pub(super) const ALERT_RESOLVED: &str = "AlertSettled";
 /// Event types that can be notified: every event of a tenant's log that matters to people, and those that are
 /// derived from other events or from the list of problems.
 pub fn notifiable_events() -> impl Iterator<Item = &'static str> {
-    let later = ["MemoryHigh", "MemoryRecovered", "CalendarOverridden", "TaskDeclined"];
-    EVENTS.into_iter().chain(later).chain(LISTED_EVENTS)
+    EVENTS.into_iter().chain(LISTED_EVENTS)
 }
 
-/// The [`notifiable_events`] of release 0.3.0. It cannot grow, because its length is part of its type.
-pub const EVENTS: [&str; 88] = [
+/// The [`notifiable_events`] that are not derived from the list of problems.
+const EVENTS: [&str; 92] = [
     "TaskFailed",
     "TaskTimedOut",
     "TaskLost",
@@ -140,6 +139,10 @@ pub const EVENTS: [&str; 88] = [
     "AgentUnblocked",
     "ShardUnconfirmed",
     "ShardConfirmed",
+    "MemoryHigh",
+    "MemoryRecovered",
+    "CalendarOverridden",
+    "TaskDeclined",
 ];
 
 /// Selects the events that a notification reports.

@@ -14,13 +14,14 @@ use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::Span;
 use escapement_executor::{ActionRunner, SecretSource, with_secrets};
 use escapement_security::reloadable::Reloadable;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use futures::{FutureExt as _, TryFutureExt as _};
 
 use super::channel::Channel;
 use super::mail::MailServer;
 use super::message::Message;
 use super::payload;
+use crate::error::ServiceError;
 
 /// How long a call to Slack, Teams or PagerDuty may take, including the time to connect.
 const CALL_TIMEOUT: Span = Span::seconds(10);
@@ -28,11 +29,6 @@ const CALL_TIMEOUT: Span = Span::seconds(10);
 const WEBHOOK_TIMEOUT: Span = Span::seconds(15);
 /// How long a program may run.
 const PROGRAM_TIMEOUT: Span = Span::seconds(30);
-
-/// Why a delivery failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct DeliveryError(pub String);
 
 /// Why a delivery attempt failed, and whether to retry it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,15 +38,36 @@ pub struct DeliveryFailure {
     pub error: String,
     /// Whether and when another attempt can succeed.
     pub retry: Retry,
+    /// Whether the remedy is to change `email.server`.
+    pub is_mail_server_setting: bool,
 }
 
 impl DeliveryFailure {
-    pub(super) fn temporary(error: impl Into<String>) -> Self {
-        Self { error: error.into(), retry: Retry::WithBackoff }
+    /// A failure that `email.server` has not caused.
+    pub fn new(error: impl Into<String>, retry: Retry) -> Self {
+        Self { error: error.into(), retry, is_mail_server_setting: false }
+    }
+
+    /// A failure that is retried with backoff.
+    pub fn temporary(error: impl Into<String>) -> Self {
+        Self::new(error, Retry::WithBackoff)
     }
 
     pub(super) fn permanent(error: impl Into<String>) -> Self {
-        Self { error: error.into(), retry: Retry::Never }
+        Self::new(error, Retry::Never)
+    }
+
+    /// The failure of a mail on a node without a mail server.
+    #[must_use]
+    pub fn no_mail_server() -> Self {
+        let error = "no mail server is configured: set email.server";
+        Self { is_mail_server_setting: true, ..Self::temporary(error) }
+    }
+}
+
+impl From<DeliveryFailure> for ServiceError {
+    fn from(failure: DeliveryFailure) -> Self {
+        Self::NotTaken { reason: failure.error, is_mail_server_setting: failure.is_mail_server_setting }
     }
 }
 
@@ -68,27 +85,11 @@ pub enum Retry {
 /// Delivers messages to people and programs.
 pub trait Messenger: Send + Sync + 'static {
     /// Sends a message through one channel, and returns once it is accepted.
-    fn send(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryError>>;
-
-    /// As [`Messenger::send`], and says whether a failed attempt may be retried.
-    fn attempt(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryFailure>> {
-        let temporary = |DeliveryError(error)| DeliveryFailure { error, retry: Retry::WithBackoff };
-        self.send(channel, message).map_err(temporary).boxed()
-    }
+    fn attempt(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryFailure>>;
 
     /// Whether it has what it needs to send mail.
     fn can_send_mail(&self) -> bool {
         true
-    }
-}
-
-/// Accepts and discards every message.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct NullMessenger;
-
-impl Messenger for NullMessenger {
-    fn send(&self, _: Channel, _: Message) -> BoxFuture<'static, Result<(), DeliveryError>> {
-        async { Ok(()) }.boxed()
     }
 }
 
@@ -177,8 +178,8 @@ impl Sender {
             }
             Channel::Email { to } => {
                 let mail = self.0.mail.get();
-                let missing = || DeliveryFailure::temporary("no mail server is configured: set email.server");
-                return Option::as_ref(&mail).ok_or_else(missing)?.send(&to, message).await;
+                let server = Option::as_ref(&mail).ok_or_else(DeliveryFailure::no_mail_server)?;
+                server.send(&to, message).await?;
             }
             Channel::Queue { .. } | Channel::Event { .. } => {
                 return Err(DeliveryFailure::permanent(
@@ -238,10 +239,6 @@ fn http_url(url: String) -> Result<String, String> {
 impl Messenger for Sender {
     fn can_send_mail(&self) -> bool {
         self.0.mail.get().is_some()
-    }
-
-    fn send(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryError>> {
-        self.attempt(channel, message).map_err(|failure| DeliveryError(failure.error)).boxed()
     }
 
     fn attempt(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryFailure>> {

@@ -22,6 +22,7 @@ use super::attempts::queueing_task;
 use super::incidents::{DestinationView, IncidentView, destination_views};
 use super::input::notification_name;
 use super::observation::Observer;
+use super::sending::DeliveryFailure;
 use super::{
     Channel, HIDDEN, Message, NotificationService, Phase, ProblemLink, RenderedReport, Routing, Rule,
 };
@@ -367,7 +368,7 @@ impl<'a> NotificationService<'a> {
         self.require_notification(caller, name).await?;
         let (_, routing) = self.find_notification(caller.tenant(), name)?.ok_or_else(|| no_such(name))?;
         if matches!(routing.channel, Channel::Pagerduty { .. }) {
-            return Err(ServiceError::NotTaken { reason: "PagerDuty accepts incidents, not reports".into() });
+            return Err(DeliveryFailure::permanent("PagerDuty accepts incidents, not reports").into());
         }
         let message = Message {
             id: format!("{}/{name}/report/{id}", caller.tenant()),
@@ -383,8 +384,7 @@ impl<'a> NotificationService<'a> {
             notes: Vec::new(),
         };
         let notifier = notifier(caller.tenant(), caller.correlation_id.clone());
-        let delivered = self.attempt(&notifier, routing.channel, message).await;
-        delivered.map_err(|failure| ServiceError::NotTaken { reason: failure.error })
+        Ok(self.attempt(&notifier, routing.channel, message).await?)
     }
 
     pub(super) async fn require_notification(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {

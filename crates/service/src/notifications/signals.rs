@@ -18,7 +18,6 @@ use escapement_domain::codec::Since;
 use escapement_domain::event::{CorrectionEvent, Event, PauseCause, PlacementEvent, ShardCheck, SkipReason};
 use escapement_domain::execution::cause::headline;
 use escapement_domain::execution::state::{CancelCause, Occurrence};
-use escapement_domain::extension::{EventExtension, KindExtension};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::{Detail, Incident, IncidentEvent, Kind, Signal, Subject, Tracker};
 use escapement_domain::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
@@ -152,10 +151,9 @@ impl<'a> Translator<'a> {
                 let subject = Subject::named(Kind::Shard(Since), shard.clone());
                 return self.read_condition(record, subject, detail, *check != ShardCheck::Confirmed);
             }
-            Event::Extension(EventExtension::Memory(event, _)) => {
+            Event::Memory(event, _) => {
                 let detail = Detail { name: self.caller.tenant().into(), ..self.detail(record) };
-                let subject =
-                    Subject::named(Kind::Extension(KindExtension::Memory(Since)), detail.name.clone());
+                let subject = Subject::named(Kind::Memory(Since), detail.name.clone());
                 return self.read_condition(record, subject, detail, matches!(**event, MemoryEvent::High(_)));
             }
             Event::Alert(event) => self.read_alert(record, event),
@@ -203,9 +201,7 @@ impl<'a> Translator<'a> {
                 return false;
             }
             Event::Deadline(_) if is_selected => Kind::Overdue,
-            Event::Extension(EventExtension::Date(..)) if is_selected && record.event.overdue().is_some() => {
-                Kind::Overdue
-            }
+            Event::Date(..) if is_selected && record.event.overdue().is_some() => Kind::Overdue,
             Event::TaskCompleted { .. } => {
                 self.read_success(record, task).await;
                 return false;

@@ -7,7 +7,7 @@ use escapement_security::Permission;
 
 use super::message::TEST_TITLE;
 use super::service::{no_such, notifier};
-use super::{Channel, Message, NotificationService, Phase, Subject};
+use super::{Channel, DeliveryFailure, Message, NotificationService, Phase, Subject};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
@@ -16,7 +16,7 @@ struct TestResult {
     destination: Destination,
     /// Names the destination as `notification show` does.
     label: String,
-    outcome: Result<(), String>,
+    outcome: Result<(), DeliveryFailure>,
 }
 
 impl<'a> NotificationService<'a> {
@@ -36,7 +36,7 @@ impl<'a> NotificationService<'a> {
         }
         let results = join_few(tests).await;
         self.record_accepted_tests(caller, name, &results).await?;
-        summarize(&results).map_err(|reason| ServiceError::NotTaken { reason })
+        summarize(&results)
     }
 
     async fn test_destination(
@@ -73,7 +73,7 @@ impl<'a> NotificationService<'a> {
             0 => receiver,
             step => format!("{receiver} (step {step})"),
         };
-        let outcome = self.attempt(caller, channel, message).await.map_err(|failure| failure.error);
+        let outcome = self.attempt(caller, channel, message).await;
         TestResult { destination, label, outcome }
     }
 
@@ -100,12 +100,12 @@ impl<'a> NotificationService<'a> {
 }
 
 /// Fails with the result of each destination, unless all have accepted the test.
-fn summarize(results: &[TestResult]) -> Result<(), String> {
+fn summarize(results: &[TestResult]) -> Result<(), ServiceError> {
     if let [only] = results {
-        return only.outcome.clone();
+        return Ok(only.outcome.clone()?);
     }
-    let failed = results.iter().filter(|result| result.outcome.is_err()).count();
-    if failed == 0 {
+    let failures: Vec<_> = results.iter().filter_map(|result| result.outcome.as_ref().err()).collect();
+    if failures.is_empty() {
         return Ok(());
     }
     let describe = |result: &TestResult| match &result.outcome {
@@ -113,5 +113,8 @@ fn summarize(results: &[TestResult]) -> Result<(), String> {
         Err(error) => format!("{}: {error}", result.label),
     };
     let each: Vec<String> = results.iter().map(describe).collect();
-    Err(format!("{failed} of {} destinations failed; {}", results.len(), each.join("; ")))
+    Err(ServiceError::NotTaken {
+        reason: format!("{} of {} destinations failed; {}", failures.len(), results.len(), each.join("; ")),
+        is_mail_server_setting: failures.iter().any(|failure| failure.is_mail_server_setting),
+    })
 }

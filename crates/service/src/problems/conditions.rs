@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::codec::Since;
-use escapement_domain::extension::KindExtension;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::incident::{Kind, Subject};
 use escapement_domain::replica::Replica;
@@ -151,7 +150,7 @@ impl ProblemService<'_> {
 
     fn high_memory(self, caller: &Caller, tenant: TenantId, replica: &Replica) -> Option<Problem> {
         let pressure = replica.reported_pressure(tenant)?;
-        let subject = Subject::named(Kind::Extension(KindExtension::Memory(Since)), caller.tenant().into());
+        let subject = Subject::named(Kind::Memory(Since), caller.tenant().into());
         let since = self.onset(tenant, subject, replica);
         let cause = format!("{pressure} of memory");
         Some(Problem {

@@ -46,9 +46,7 @@ fn http() -> Value {
 
 /// A caller who may read only the tasks with the label `team=qa`.
 fn guest() -> Caller {
-    let mut grant = Grant::default();
-    grant.role = "viewer".into();
-    grant.labels = vec!["team=qa".into()];
+    let grant = Grant { role: "viewer".into(), labels: vec!["team=qa".into()], ..Grant::default() };
     let grant = GrantedRole::of(&grant, &CustomRoles::default()).expect("a built-in role");
     caller("gus", "acme", &[Role::Granted(grant.into())])
 }
@@ -97,7 +95,7 @@ impl Scene {
     }
 
     async fn run(&self, task: TaskId) -> ExecutionId {
-        self.node.service.task_service().run_task(&self.ada, task).await.expect("started").id
+        self.node.service.task_service().start_job(&self.ada, task, None).await.expect("started").first.id
     }
 
     /// Lets time pass, and fires what is due then.

@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_audit::fires::{Fire, Range, Totals};
-use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record, link};
 use escapement_security::Permission;
@@ -64,18 +63,9 @@ impl ChainCheck {
 }
 
 impl<'a> ReportService<'a> {
-    /// Collects compliance data for the caller's tenant over a time range. The hash chain is verified from
-    /// its first event; in a long log, partly from digests of earlier verifications.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn compliance(self, caller: &Caller, range: Range) -> Result<Compliance, ServiceError> {
-        self.compliance_of(caller, range, None).await
-    }
-
-    /// As [`Self::compliance`], with only the occurrences of the tasks that have a label.
-    pub(super) async fn compliance_of(
+    /// Collects compliance data for the caller's tenant over a time range. `label` selects the tasks whose occurrences count.
+    /// The hash chain is verified from its first event; in a long log, partly from digests of earlier verifications.
+    pub(super) async fn compliance(
         self,
         caller: &Caller,
         range: Range,

@@ -129,7 +129,7 @@ impl Report {
         let verdicts = reports.verdicts(caller, (from, to), query.label.clone()).await?;
         let verdicts_before = reports.verdicts(caller, (earlier, from), query.label.clone()).await?.total;
         let compliance = if query.compliance {
-            Some(reports.compliance_of(caller, Range { from, to }, query.label.clone()).await?)
+            Some(reports.compliance(caller, Range { from, to }, query.label.clone()).await?)
         } else {
             None
         };

@@ -385,7 +385,7 @@ mod tests {
             let task =
                 service.task_service().create_task(&ada, checked.expect("intact")).await.expect("created").id;
             for place in 0..runs {
-                let run = service.task_service().run_task(&ada, task).await.expect("started").id;
+                let run = service.task_service().start_job(&ada, task, None).await.expect("started").first.id;
                 if place < fails { node.fail(run) } else { node.succeed(run) }
             }
         }

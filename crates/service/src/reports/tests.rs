@@ -47,7 +47,7 @@ impl Scene {
     }
 
     async fn run(&self, task: TaskId) -> ExecutionId {
-        self.node.service.task_service().run_task(&self.ada, task).await.expect("started").id
+        self.node.service.task_service().start_job(&self.ada, task, None).await.expect("started").first.id
     }
 
     /// Two tasks with 300 executions in 10 minutes, enough for rollups. Every tenth execution fails.
@@ -182,7 +182,8 @@ async fn a_month_at_100_executions_a_second_is_reported_and_backtested() {
         (r#"{"figure":"duration"}"#, 0, ""),
         (r#"{"figure":"running_time","limit":"800ms","tasks":{"names":["task-7"]}}"#, 30, "ran for 900ms"),
     ] {
-        let parsed = crate::alerts::input::alert(json::parse(rule.as_bytes()).expect("JSON")).expect("valid");
+        let parsed =
+            crate::alerts::input::alert_rule(json::parse(rule.as_bytes()).expect("JSON")).expect("valid");
         let started = Instant::now();
         let range = (from.plus(Span::hours(1)), to);
         let found = service.alert_service().try_alert(&scene.ada, &parsed, range).await.expect("tested");
@@ -196,7 +197,7 @@ async fn a_month_at_100_executions_a_second_is_reported_and_backtested() {
     }
 
     let rule = json::parse(br#"{"figure":"failure_rate","limit":0.005,"over":"24h"}"#).expect("JSON");
-    let rule = crate::alerts::input::alert(rule).expect("valid");
+    let rule = crate::alerts::input::alert_rule(rule).expect("valid");
     let alerts = service.alert_service();
     alerts.put_alert(&scene.ada, "failures", rule).await.expect("saved");
     alerts.check_alert("acme", "failures").await.expect("evaluated");

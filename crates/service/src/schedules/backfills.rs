@@ -7,12 +7,11 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::counting::{Closure, RunKind, Values, overrides};
-use escapement_domain::extension::BackfillExtension;
 use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::ledger::Day;
 use escapement_domain::replica::backfills::Backfill;
 use escapement_domain::response::Accepted;
-use escapement_domain::start::{StartRequest, Way};
+use escapement_domain::start::{BackfillValues, StartRequest, Way};
 use escapement_domain::task::parameters::by_name;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::state::Task;
@@ -69,7 +68,7 @@ pub struct LeftOut {
 struct BackfillPlan {
     span: (Timestamp, Timestamp),
     instants: Vec<Timestamp>,
-    values: BackfillExtension,
+    values: BackfillValues,
     left_out: Vec<LeftOut>,
 }
 
@@ -99,26 +98,12 @@ fn span_of(
 }
 
 impl<'a> ScheduleService<'a> {
-    /// Runs the occurrences of a past time range that have no [closure](Closure).
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn backfill(
-        self,
-        caller: &Caller,
-        task: TaskId,
-        range: BackfillRange,
-    ) -> Result<BackfillView, ServiceError> {
-        self.backfill_with(caller, task, range, None).await
-    }
-
-    /// As [`ScheduleService::backfill`], with the `parameters` of the request.
+    /// Runs the occurrences of a past time range that have no [closure](Closure), with the values of `parameters`.
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] if a value is unknown or rejected by its schema.
     #[boxed('a)]
-    pub async fn backfill_with(
+    pub async fn backfill(
         self,
         caller: &Caller,
         task: TaskId,
@@ -132,7 +117,7 @@ impl<'a> ScheduleService<'a> {
         let current = self.task_service().require_task(caller, task).await?;
         caller.may_start(Way::Backfill, &current)?;
 
-        let mut values = BackfillExtension::default();
+        let mut values = BackfillValues::default();
         if let Some(parameters) = parameters {
             let declared = current.definition.open_definition()?.parameters;
             let given =
@@ -154,7 +139,7 @@ impl<'a> ScheduleService<'a> {
         caller: &Caller,
         task: TaskId,
         range: BackfillRange,
-        values: BackfillExtension,
+        values: BackfillValues,
     ) -> Result<BackfillView, ServiceError> {
         let as_of = self.await_history(Consistency::Linearizable).await?;
         let current = self.task_service().require_task(caller, task).await?;
@@ -177,8 +162,7 @@ impl<'a> ScheduleService<'a> {
             StartRequest::MakeUp { task, instants, concurrency, as_of, values, since: Since }.into()
         } else if values.given.is_some() {
             let given = values.given;
-            let mut values = BackfillExtension::default();
-            values.given = given;
+            let values = BackfillValues { given, ..BackfillValues::default() };
             StartRequest::Backfill { task, instants: vec![from, to], concurrency, values }.into()
         } else if instants.is_empty() {
             return Err(invalid(
@@ -201,7 +185,7 @@ impl<'a> ScheduleService<'a> {
         tenant: &str,
         task: &Task,
         range: BackfillRange,
-        mut values: BackfillExtension,
+        mut values: BackfillValues,
     ) -> Result<BackfillPlan, ServiceError> {
         let now = self.now();
         let definition = task.definition.open_definition()?;
@@ -331,7 +315,7 @@ impl BackfillView {
             started_at: backfill.started_at,
             open,
             left: u32::try_from(backfill.left.len()).unwrap_or(u32::MAX),
-            is_extra: backfill.extension.kind == RunKind::Extra,
+            is_extra: backfill.values.kind == RunKind::Extra,
             left_out: Vec::new(),
         }
     }

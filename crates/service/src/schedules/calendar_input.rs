@@ -17,8 +17,6 @@ use escapement_formats::json::{
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use escapement_domain::extension::CalendarExtension;
-
 /// The wire names of calendar modes.
 pub const CALENDAR_MODES: [(&str, domain::CalendarMode); 2] =
     [("exclude", domain::CalendarMode::Exclude), ("only", domain::CalendarMode::Only)];
@@ -56,32 +54,42 @@ request_body! {
 impl From<Calendar> for CalendarBody {
     fn from(calendar: Calendar) -> Self {
         let days = calendar.named_days();
-        let Calendar { description, mode, timezone, days: _, windows, extension } = calendar;
-        let dated = extension.dated_windows.into_iter().map(AnyWindow::Dated);
+        let Calendar { description, mode, timezone, windows, is_enforced, dated_windows, .. } = calendar;
+        let dated = dated_windows.into_iter().map(AnyWindow::Dated);
         let windows = windows.into_iter().map(AnyWindow::Recurring).chain(dated).collect();
-        Self { description, mode, timezone, days, windows, enforce: extension.is_enforced }
+        Self { description, mode, timezone, days, windows, enforce: is_enforced }
     }
 }
 
 impl From<CalendarBody> for Calendar {
     fn from(body: CalendarBody) -> Self {
         let CalendarBody { description, mode, timezone, days, windows: all_windows, enforce } = body;
-        let mut extension = CalendarExtension::default();
-        extension.is_enforced = enforce;
 
         let names = (0..).zip(&days).filter_map(|(position, entry)| Some((position, entry.name.clone()?)));
-        extension.day_names = names.collect_tree::<BTreeMap<u32, String>>().into();
+        let day_names = names.collect_tree::<BTreeMap<u32, String>>().into();
         let days: Vec<Days> = days.iter().map(|entry| entry.days).collect();
-        extension.has_weekdays = days.iter().any(Days::are_weekdays);
+        let has_weekdays = days.iter().any(Days::are_weekdays);
 
         let mut windows = Vec::new();
+        let mut dated_windows = Vec::new();
         for window in all_windows {
             match window {
                 AnyWindow::Recurring(window) => windows.push(window),
-                AnyWindow::Dated(window) => extension.dated_windows.push(window),
+                AnyWindow::Dated(window) => dated_windows.push(window),
             }
         }
-        Self { description, mode, timezone, days, windows, extension }
+        Self {
+            description,
+            mode,
+            timezone,
+            days,
+            windows,
+            is_enforced: enforce,
+            dated_windows,
+            has_weekdays,
+            edits: Vec::new(),
+            day_names,
+        }
     }
 }
 
@@ -215,14 +223,7 @@ fn zone_error(name: &str) -> Option<String> {
     let window = Window { weekly: false, from: 0, to: 1, timezone: Some(name.to_owned()) };
     let description = String::new();
     let mode = domain::CalendarMode::default();
-    let calendar = Calendar {
-        description,
-        mode,
-        timezone: None,
-        days: Vec::new(),
-        windows: vec![window],
-        extension: CalendarExtension::default(),
-    };
+    let calendar = Calendar { description, mode, windows: vec![window], ..Calendar::default() };
     calendar.check().err()?.faults.into_iter().next().map(|error| error.detail)
 }
 

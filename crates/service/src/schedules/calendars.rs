@@ -7,7 +7,6 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::command::{Change, Request};
-use escapement_domain::extension::CalendarExtension;
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::calendars::StoredCalendar;
 use escapement_domain::response::Accepted;
@@ -66,11 +65,11 @@ impl<'a> ScheduleService<'a> {
     ) -> Result<(CalendarView, bool), ServiceError> {
         caller.may(Permission::ManageCalendars)?;
         calendar_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        if !calendar.extension.day_names.is_empty() {
+        if !calendar.day_names.is_empty() {
             self.require(Capability::DayNames, "names of days, such as those from an iCalendar file").await?;
-        } else if calendar.extension.has_weekdays {
+        } else if calendar.has_weekdays {
             self.require(Capability::BusinessDays, "weekdays in a calendar").await?;
-        } else if calendar.extension != CalendarExtension::default() {
+        } else if calendar.is_enforced || !calendar.dated_windows.is_empty() || !calendar.edits.is_empty() {
             self.require(Capability::StartRules, "enforced calendars and dated windows").await?;
         }
 

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use escapement_actors::intent::{Intent, Submission};
 use escapement_domain::command::Request;
-use escapement_domain::extension::RequestExtension;
 use escapement_domain::replica::CLUSTER_TENANT;
 use escapement_domain::response::{Accepted, CommandResponse, Rejection};
 use escapement_domain::shard::{Location, ShardRejection};
@@ -60,7 +59,7 @@ impl ShardService<'_> {
             intent,
             Intent::Shared(
                 Request::Quota(_)
-                    | Request::Extension(RequestExtension::Memory(..))
+                    | Request::Memory(..)
                     | Request::DeleteTenant(_)
                     | Request::DrainNode { .. }
                     | Request::Shard(..)

@@ -399,9 +399,9 @@ impl<'a> TaskService<'a> {
             replica.open_count(task) > 0
                 || replacements[&task.id]
                     .as_ref()
-                    .is_some_and(|new| new.extension.offsets.is_some() || new.has_business_days())
+                    .is_some_and(|new| new.offsets.is_some() || new.has_business_days())
                 || task.may_have_business_days()
-                || task.activity.extension.watermarks.is_some()
+                || task.activity.carryover.watermarks.is_some()
                 || replica.pending_timers(task.tenant, task.id).is_some()
                 || replica.calling_tasks(task.tenant, task.id).next().is_some()
         };

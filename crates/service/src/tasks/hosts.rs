@@ -6,7 +6,6 @@ use escapement_domain::agent::{
     Agent, HostRequirement, HostSelector, KUBERNETES_FACT, agent_id, is_node_host,
 };
 use escapement_domain::command::{Programs, WorkerCapabilities};
-use escapement_domain::extension::RequirementExtension;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::Replica;
 use escapement_domain::task::definition::Definition;
@@ -23,7 +22,7 @@ const NAMES_SHOWN_MAX: usize = 5;
 fn unsuited(agent: &Agent, needs: &HostRequirement) -> &'static str {
     if needs.has_workspace() && agent.report.facts.contains_key(KUBERNETES_FACT) {
         "an agent for Kubernetes Jobs, which cannot have a workspace: pass files as results, or choose other hosts"
-    } else if matches!(needs.work, Requirement::Extension(RequirementExtension::Reboot(..))) {
+    } else if matches!(needs.work, Requirement::Reboot(..)) {
         "too old for a step with `reboots`: upgrade its agent"
     } else {
         "too old for a task with `script`, `workspace`, `split` or its own `env`: upgrade its agent"

@@ -65,8 +65,13 @@ impl TaskFilter {
         if let Some((name, value)) = &self.label {
             wanted = wanted.labelled(name, value.as_deref());
         }
-        wanted = self.id.iter().fold(wanted, |wanted, part| wanted.with_id(part));
-        self.calendar.iter().fold(wanted, |wanted, name| wanted.by_calendar(name))
+        if let Some(part) = &self.id {
+            wanted = wanted.with_id(part);
+        }
+        if let Some(name) = &self.calendar {
+            wanted = wanted.by_calendar(name);
+        }
+        wanted
     }
 
     pub(crate) fn fits(&self, task: &Task) -> bool {

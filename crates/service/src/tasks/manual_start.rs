@@ -12,7 +12,6 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::counting::RunKind;
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::extension::AcceptedExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::backlog::job_occurrence;
 use escapement_domain::response::Accepted;
@@ -52,35 +51,8 @@ struct CheckedStart<'c> {
 }
 
 impl<'a> TaskService<'a> {
-    /// As [`TaskService::start_job`], and returns only the execution.
-    ///
-    /// # Errors
-    /// As [`TaskService::start_job`].
-    #[boxed('a)]
-    pub async fn run_task_with(
-        self,
-        caller: &Caller,
-        id: TaskId,
-        body: Option<Node<'_>>,
-    ) -> Result<Arc<ExecutionRow>, ServiceError> {
-        Ok(self.start_job(caller, id, body).await?.first)
-    }
-
-    /// As [`TaskService::start_jobs`], and returns only the IDs.
-    ///
-    /// # Errors
-    /// As [`TaskService::start_jobs`].
-    #[boxed('a)]
-    pub async fn run_task_many(
-        self,
-        caller: &Caller,
-        id: TaskId,
-        body: Node<'_>,
-    ) -> Result<Vec<ExecutionId>, ServiceError> {
-        Ok(self.start_jobs(caller, id, body).await?.ids)
-    }
-
     /// Starts a task. `body` is the request, such as `{"parameters": {"database": "crm"}, "key": "crm"}`.
+    /// The task's overlap policy decides whether the job starts, waits or is skipped.
     ///
     /// # Errors
     /// [`ServiceError::Invalid`] if an option is invalid, or a value is missing, unknown or rejected by its schema, and
@@ -223,9 +195,7 @@ impl<'a> TaskService<'a> {
         let unexpected = || ServiceError::internal("unexpected response to a run command");
         let (mut ids, joined): (Vec<_>, Vec<_>) = match committed.accepted {
             Accepted::Execution { execution, .. } => (vec![execution], Vec::new()),
-            Accepted::Extension(AcceptedExtension::Started(jobs, _)) => {
-                jobs.iter().map(|job| (job.execution, job.is_joined)).unzip()
-            }
+            Accepted::Started(jobs, _) => jobs.iter().map(|job| (job.execution, job.is_joined)).unzip(),
             _ => return Err(unexpected()),
         };
         let first =

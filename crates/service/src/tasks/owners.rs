@@ -10,7 +10,6 @@ use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
-use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::security::API_KEY_SUBJECT;
 use escapement_domain::task::definition::Definition;
@@ -84,8 +83,9 @@ impl<'a> TaskService<'a> {
         let definition = self.saved_by(caller, owner, &task, &present)?;
 
         // The owner comes first, so that the previous one never holds a task with the rights of the next.
-        let request = RequestExtension::ChangeOwner(id, owner.into(), task.version, Since);
-        self.execute(caller, Intent::Shared(Request::Extension(request))).await?;
+        let request =
+            Request::ChangeOwner { task: id, owner: owner.into(), version: task.version, since: Since };
+        self.execute(caller, Intent::Shared(request)).await?;
         if definition != present {
             let definition = Box::new(definition);
             let update = Intent::UpdateTask { task: id, expected_version: Some(task.version), definition };

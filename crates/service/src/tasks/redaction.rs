@@ -327,7 +327,7 @@ mod tests {
         };
         let script = |text: &str| {
             let mut action = Action::Process(ProcessAction::new("/bin/sh"));
-            action.change_extension(|it| it.script = Some(Script::new(text, InterpreterSource::Default)));
+            action.change_setup(|it| it.script = Some(Script::new(text, InterpreterSource::Default)));
             action
         };
         for (action, is_masked) in [
@@ -350,7 +350,7 @@ mod tests {
     fn the_user_of_a_repository_is_masked_reported_once_and_restored_in_a_new_step() {
         let workflow = |url: &str, names: &[&str]| {
             let mut action = Action::Process(ProcessAction::new("/bin/true"));
-            action.change_extension(|it| it.workspace.get_or_insert_default().git = Some(url.into()));
+            action.change_setup(|it| it.workspace.get_or_insert_default().git = Some(url.into()));
             let steps = names.iter().map(|name| Step::new(*name, StepWork::Action(action.clone())));
             Action::Workflow { steps: steps.collect(), since: escapement_domain::codec::Since }
         };

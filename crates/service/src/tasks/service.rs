@@ -191,15 +191,6 @@ impl<'a> TaskService<'a> {
         })
     }
 
-    /// Starts a task manually. Its overlap policy decides whether it starts, waits or is skipped, which is an error.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn run_task(self, caller: &Caller, id: TaskId) -> Result<Arc<ExecutionRow>, ServiceError> {
-        self.run_task_with(caller, id, None).await
-    }
-
     pub(crate) async fn operate(
         self,
         caller: &Caller,

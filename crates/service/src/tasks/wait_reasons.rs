@@ -1,7 +1,6 @@
 //! Derives from the state what a task is currently waiting for.
 
 use escapement_domain::execution::state::{Execution, Stage};
-use escapement_domain::extension::RequirementExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::Replica;
 use escapement_domain::replica::chains::WorkflowRun;
@@ -474,10 +473,10 @@ pub(crate) fn offer(requirement: &Requirement) -> String {
         Requirement::Process(program) => format!("the program {program}"),
         Requirement::Queue(queue) => format!("the queue {queue}"),
         Requirement::Container(image, _) => format!("the image {image}"),
-        Requirement::Extension(RequirementExtension::Workspace(works, ..)) => {
-            works.iter().map(offer).collect::<Vec<_>>().join(" and ")
+        Requirement::Workspace { works, .. } => works.iter().map(offer).collect::<Vec<_>>().join(" and "),
+        Requirement::Host(..) | Requirement::Scripts(..) | Requirement::Reboot(..) => {
+            offer(requirement.work())
         }
-        Requirement::Host(..) | Requirement::Extension(_) => offer(requirement.work()),
         Requirement::Workflow { .. } => "workflows".into(),
         Requirement::Approval { .. } => "approvals".into(),
     }

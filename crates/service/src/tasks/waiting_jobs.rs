@@ -8,7 +8,6 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::execution::state::{Execution, Status};
-use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::limits::REDEFINED_BYTES_MAX;
 use escapement_domain::replica::Replica;
@@ -140,7 +139,7 @@ impl<'a> TaskService<'a> {
                 bytes += Replica::redefinition_bytes(&next, &task);
                 batch.push(next.id);
             }
-            let request = Request::Extension(RequestExtension::Redefine(id, task.version, batch, Since));
+            let request = Request::Redefine { task: id, version: task.version, jobs: batch, since: Since };
             self.execute_with_key(caller, None, Intent::Shared(request)).await?;
         }
         self.resume_task(caller, id).await

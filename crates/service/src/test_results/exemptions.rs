@@ -181,7 +181,7 @@ impl<'a> TestResultService<'a> {
         self.access_service().require_readable(caller, task)?;
 
         let task = self.task_service().find_task(caller.tenant(), task).ok_or(ServiceError::NoSuchTask)?;
-        let mut all = task.activity.extension.exemptions.all().to_vec();
+        let mut all = task.activity.carryover.exemptions.all().to_vec();
         all.retain(|it| it.is_in_force(self.now().minus(EXPIRED_LISTED)));
         Ok(all)
     }
@@ -219,7 +219,7 @@ impl<'a> TestResultService<'a> {
         exemption.by = caller.principal.subject.as_str().into();
         exemption.since = self.now();
         let task = self.task_service().find_task(caller.tenant(), task);
-        let stored = task.and_then(|task| task.activity.extension.exemptions.get(&exemption.target).cloned());
+        let stored = task.and_then(|task| task.activity.carryover.exemptions.get(&exemption.target).cloned());
         Ok(stored.unwrap_or(exemption))
     }
 
@@ -258,7 +258,7 @@ impl<'a> TestResultService<'a> {
         let task = self.task_service().require_task(caller, task).await?;
         caller.may_operate_task(&task)?;
         self.require(Capability::TestExemptions, "quarantining a case or excluding a run").await?;
-        Ok(task.activity.extension.exemptions.clone())
+        Ok(task.activity.carryover.exemptions.clone())
     }
 
     /// The id of a step stands for its run.

@@ -66,15 +66,10 @@ impl MergedCase {
 }
 
 impl ExecutionTests {
-    /// One report with every case in its final state. A suite without a name is named `fallback`.
+    /// One report with every case in its final state. A suite without a name is named `fallback`, and the failed cases
+    /// in `quarantined` get the property of that name.
     #[must_use]
-    pub fn to_junit(&self, fallback: &str) -> String {
-        self.to_junit_with_quarantine(fallback, &[])
-    }
-
-    /// As [`Self::to_junit`], with the property `quarantined` on these failed cases.
-    #[must_use]
-    pub fn to_junit_with_quarantine(&self, fallback: &str, quarantined: &[MergedCase]) -> String {
+    pub fn to_junit(&self, fallback: &str, quarantined: &[MergedCase]) -> String {
         let all: Vec<&MergedCase> = self.cases.iter().collect();
         let mut suites: BTreeMap<String, Vec<&MergedCase>> = BTreeMap::new();
         all.iter().for_each(|case| suites.entry(case.suite()).or_default().push(case));

@@ -405,7 +405,7 @@ fn grouped(run: &ExecutionRow, rows: Vec<Arc<ExecutionRow>>) -> Vec<Vec<Arc<Exec
         let latest = Arc::clone(rounds.values().next_back().filter(|latest| workflow.counts(latest))?);
         // A shard of another list had cases that now belong to other shards.
         let list_of = |row: &ExecutionRow| {
-            row.binding.as_ref()?.extension.shard.as_ref()?;
+            row.binding.as_ref()?.options.shard.as_ref()?;
             row.attempts.iter().rev().find_map(|attempt| receipt(&attempt.artifacts))
         };
         let list = rounds.values().rev().find_map(|row| list_of(row));

@@ -48,7 +48,7 @@ impl<'a> TestResultService<'a> {
 
     fn quarantined_in(self, state: &Replica, open: &Execution) -> Vec<String> {
         let Some(task) = state.task(open.tenant, open.task) else { return Vec::new() };
-        task.activity.extension.exemptions.quarantined(self.now()).map(|(name, _)| name.to_owned()).collect()
+        task.activity.carryover.exemptions.quarantined(self.now()).map(|(name, _)| name.to_owned()).collect()
     }
 
     /// The plan as an input, which is computed when it is read.
@@ -68,9 +68,7 @@ impl<'a> TestResultService<'a> {
     pub(crate) async fn plan(self, execution: ExecutionId) -> TestPlan {
         self.read_plan(execution).await.unwrap_or_else(|error| {
             tracing::warn!(%execution, %error, "cannot read the test history for an attempt");
-            let mut plan = TestPlan::default();
-            plan.problem = Some(error.to_string());
-            plan
+            TestPlan { problem: Some(error.to_string()), ..TestPlan::default() }
         })
     }
 
@@ -82,7 +80,7 @@ impl<'a> TestResultService<'a> {
             let first = Occurrence::Step { run, round, step, item: Some(0), since };
             let id = ExecutionId::of(row.task, first, row.scheduled_at);
             if let Some(first) = self.deps.read_models.execution(row.tenant, id)? {
-                return Ok(first.binding.as_ref().and_then(|it| Some(it.extension.shard.as_ref()?.history)));
+                return Ok(first.binding.as_ref().and_then(|it| Some(it.options.shard.as_ref()?.history)));
             }
         }
         Ok(None)

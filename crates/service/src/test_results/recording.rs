@@ -193,7 +193,7 @@ impl<'a> TestResultService<'a> {
             return RunDetails::default();
         }
         let exemptions = self.deps.machine.read(|replica| {
-            replica.task(row.tenant, row.task).map(|task| task.activity.extension.exemptions.clone())
+            replica.task(row.tenant, row.task).map(|task| task.activity.carryover.exemptions.clone())
         });
         let exemptions = exemptions.unwrap_or_default();
 

@@ -311,7 +311,7 @@ impl<'a> TestResultService<'a> {
             runs += usize::try_from(number(&latest.items).saturating_sub(number(&rows))).unwrap_or(0);
         }
         let extent = Extent { runs, since: query.from.unwrap_or(Timestamp::MIN) };
-        let exemptions = task.activity.extension.exemptions.clone();
+        let exemptions = task.activity.carryover.exemptions.clone();
         let now = self.now();
         let is_exhausted = budget.is_exhausted;
         let fold = move |service: &crate::Service| {

@@ -206,7 +206,7 @@ fn an_export_keeps_any_text_inside_its_element() {
     let mut cases = merged(1, &[&[("a::b[x::y]", Failed), ("c", Flaky)]]);
     (cases[0].message, cases[1].full_name) = (Some("<\u{1b}&\n\"".into()), "login > c".into());
     let xml = ExecutionTests { cases, problems: vec!["-->".into()], gaps: vec!["no report".into()] }
-        .to_junit("nightly");
+        .to_junit("nightly", &[]);
     for expected in [
         "<testsuites tests=\"3\" failures=\"1\" errors=\"1\"",
         "<error message=\"no report\"/>",
@@ -223,7 +223,7 @@ fn an_export_keeps_any_text_inside_its_element() {
 fn an_export_marks_the_failures_in_quarantine() {
     let tests =
         ExecutionTests { cases: merged(1, &[&[("a", Failed), ("b", Failed)]]), ..ExecutionTests::default() };
-    let xml = tests.to_junit_with_quarantine("nightly", &tests.cases[1..]);
+    let xml = tests.to_junit("nightly", &tests.cases[1..]);
     assert!(xml.contains(r#"name="a" time="0.001"><failure"#), "{xml}");
     assert!(xml.contains(r#"name="b" time="0.001"><properties><property name="quarantined""#), "{xml}");
 }
@@ -237,7 +237,7 @@ async fn node_with_lagging_read_models() -> (TestNode, Caller, TaskId) {
         br#"{"name":"job","trigger":{"type":"manual"},"action":{"type":"builtin","operation":"noop"}}"#;
     let checked = tasks.check_new(&ada, json::parse(text).expect("JSON"), "").expect("valid");
     let task = tasks.create_task(&ada, checked).await.expect("created").id;
-    let run = tasks.run_task(&ada, task).await.expect("started").id;
+    let run = tasks.start_job(&ada, task, None).await.expect("started").first.id;
     let mut results = Artifact::new(RESULTS_PATH, 2, Hash::of(b"{}"));
     results.junit = true;
     node.end_with_artifacts(run, AttemptOutcome::Succeeded(None), vec![results]);
@@ -276,7 +276,7 @@ async fn a_trend_loads_nothing_before_its_turn() {
     let local = Caller { consistency: Consistency::Local, ..ada.clone() };
     let mut trend = Box::pin(service.test_result_service().trend(&local, task, 2));
     assert!((&mut trend).now_or_never().is_none());
-    node.succeed(service.task_service().run_task(&ada, task).await.expect("started").id);
+    node.succeed(service.task_service().start_job(&ada, task, None).await.expect("started").first.id);
 
     drop(turns);
     assert_eq!(trend.await.expect("a trend").runs.len(), 2, "it has the run that ended while it waited");

@@ -9,7 +9,6 @@ use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Idempotency, Request};
-use escapement_domain::extension::RejectionExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::COMMAND_BYTES_MAX;
 use escapement_domain::response::{Accepted, Rejection};
@@ -126,19 +125,19 @@ impl<'a> TimerService<'a> {
             }
             let count = part.len();
             let request = TimerRequest::Set { task, timers: part };
-            let response = self.submit(&of_part, request).await.map_err(|error| match error {
-                // The pointer tells the caller that the earlier timers are set.
-                ServiceError::Rejected(
-                    cause @ (Rejection::Extension(RejectionExtension::MemoryFull(..))
-                    | Rejection::TooMany { .. }),
-                ) if set > 0 => Rejection::ChangeRefused {
-                    pointer: format!("/{set}").into(),
-                    cause: Box::new(cause),
-                    since: Since,
-                }
-                .into(),
-                error => error,
-            })?;
+            let response =
+                self.submit(&of_part, request).await.map_err(|error| match error {
+                    // The pointer tells the caller that the earlier timers are set.
+                    ServiceError::Rejected(
+                        cause @ (Rejection::MemoryFull(..) | Rejection::TooMany { .. }),
+                    ) if set > 0 => Rejection::ChangeRefused {
+                        pointer: format!("/{set}").into(),
+                        cause: Box::new(cause),
+                        since: Since,
+                    }
+                    .into(),
+                    error => error,
+                })?;
             replaced += response.replaced as usize;
             set += count;
         }

@@ -24,7 +24,7 @@ use escapement_security::Principal;
 use futures::future::BoxFuture;
 
 use super::WorkerService;
-use super::leasing::{LeaseExtension, ProgressReport};
+use super::leasing::{LeaseRenewal, ProgressReport};
 use crate::agents::gateway::{Delivered, Delivery};
 use crate::caller::{Caller, Consistency};
 use crate::consistency::CONSISTENCY_TIMEOUT;
@@ -60,10 +60,10 @@ impl<'a> WorkerService<'a> {
         self,
         execution: ExecutionId,
         token: LeaseToken,
-    ) -> Result<LeaseExtension, ServiceError> {
+    ) -> Result<LeaseRenewal, ServiceError> {
         let now = self.now();
         let status = self.deliver_heartbeat(execution, token).await?;
-        Ok(LeaseExtension { holds: status.holds, until: now.plus(status.holds), cancel: status.cancel })
+        Ok(LeaseRenewal { holds: status.holds, until: now.plus(status.holds), cancel: status.cancel })
     }
 
     /// Records a target's progress, which also counts as a heartbeat.
@@ -103,22 +103,6 @@ impl<'a> WorkerService<'a> {
         Ok((self.task_service().recorded_execution(&caller, committed.index, execution).await?, caller))
     }
 
-    /// Completes an attempt and waits until that is in the log. A repeated call gets the same response.
-    ///
-    /// # Errors
-    /// [`Rejection::StaleLease`], also if the attempt ended in another way at the same time. A late result is
-    /// logged as refused.
-    #[boxed('a)]
-    pub async fn target_completes(
-        self,
-        correlation_id: Arc<str>,
-        execution: ExecutionId,
-        token: LeaseToken,
-        outcome: AttemptOutcome,
-    ) -> Result<(Arc<ExecutionRow>, Caller), ServiceError> {
-        self.target_completes_with(correlation_id, execution, token, outcome, None).await
-    }
-
     /// Starts receiving the files of a target; `None` if the token's attempt is not running.
     ///
     /// # Errors
@@ -139,12 +123,14 @@ impl<'a> WorkerService<'a> {
         }
     }
 
-    /// As [`Self::target_completes`], with files.
+    /// Completes an attempt, with the files of `delivery`, and waits until that is in the log. A repeated call gets the
+    /// same response.
     ///
     /// # Errors
-    /// As that method.
+    /// [`Rejection::StaleLease`], also if the attempt ended in another way at the same time. A late result is
+    /// logged as refused.
     #[boxed('a)]
-    pub async fn target_completes_with(
+    pub async fn target_completes(
         self,
         correlation_id: Arc<str>,
         execution: ExecutionId,
@@ -310,7 +296,7 @@ mod tests {
         let (ada, tasks) = (caller("ada", "acme", &[Role::Editor]), node.service.task_service());
         let task = tasks.create_task(&ada, noop(&node.service)).await.expect("created");
         let without_attempt = node.machine.read(Replica::fork);
-        let run = tasks.run_task(&ada, task.id).await.expect("started");
+        let run = tasks.start_job(&ada, task.id, None).await.expect("started").first;
         let token = format!("cb-1-{}-{:032x}", run.attempts[0].token, 0).parse().expect("a lease token");
         let workers = node.service.worker_service();
         assert!(workers.is_held(run.id, token));

@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 
 use super::WorkerService;
 use super::input::{self, Completion, CompletionReport, Heartbeat, LEASE_DEFAULT};
-use super::leasing::{Job, LeaseExtension, LeaseRequest};
+use super::leasing::{Job, LeaseRenewal, LeaseRequest};
 use super::output::OutputReport;
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -89,7 +89,7 @@ pub struct ReportOutcome {
     /// The number of lines that this node has, if output was sent.
     pub stored: Option<u64>,
     /// The lease, if a heartbeat was sent.
-    pub extension: Option<LeaseExtension>,
+    pub renewal: Option<LeaseRenewal>,
     /// Whether the completion is committed.
     pub is_completed: bool,
     /// Why a part failed. The later parts had no effect.
@@ -157,7 +157,7 @@ fn invalid(part: &'static str) -> impl Fn(Vec<ValidationError>) -> ServiceError 
 }
 
 impl WorkerService<'_> {
-    /// Executes the reports of a request, and leases as [`WorkerService::lease_while`] does. The caller's idempotency key
+    /// Executes the reports of a request, and leases as [`WorkerService::lease_jobs`] does. The caller's idempotency key
     /// applies to the lease.
     ///
     /// # Errors
@@ -191,7 +191,7 @@ impl WorkerService<'_> {
             let mut outcome = ReportOutcome {
                 id: report.id,
                 stored: None,
-                extension: None,
+                renewal: None,
                 is_completed: false,
                 error: None,
             };
@@ -259,7 +259,7 @@ impl WorkerService<'_> {
         }
         if let Some(node) = report.heartbeat {
             let token = input::heartbeat(node).map_err(invalid("heartbeat"))?;
-            outcome.extension = Some(self.heartbeat(caller, execution, token).await?);
+            outcome.renewal = Some(self.heartbeat(caller, execution, token).await?);
         }
         let Some(node) = report.completion.filter(|_| !lacks_output) else { return Ok(None) };
         let bytes_max = self.result_bytes_max(execution).await?;

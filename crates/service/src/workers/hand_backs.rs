@@ -8,7 +8,6 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{AttemptOutcome, Request};
 use escapement_domain::execution::state::Execution;
-use escapement_domain::extension::RequestExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::sealed::Sealed;
@@ -68,7 +67,7 @@ impl<'a> WorkerService<'a> {
     /// During an upgrade, the job is taken back without its reason.
     pub(super) fn hand_back_request(self, execution: ExecutionId, token: u64, error: Arc<str>) -> Request {
         if self.deps.machine.supports(Capability::LeaseRules) {
-            Request::Extension(RequestExtension::HandBack(Box::new((execution, token, error)), Since))
+            Request::HandBack { execution, token, reason: error, since: Since }
         } else {
             Request::CompleteAttempt { execution, token, outcome: AttemptOutcome::NotStarted }
         }

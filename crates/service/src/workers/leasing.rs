@@ -115,7 +115,7 @@ pub struct ProgressReport {
 
 /// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaseExtension {
+pub struct LeaseRenewal {
     /// How long the lease lasts from when the heartbeat was sent; beyond the attempt's timeout only with `cancel`.
     pub holds: Span,
     /// When it expires, by this node's clock.
@@ -125,35 +125,8 @@ pub struct LeaseExtension {
 }
 
 impl<'a> WorkerService<'a> {
-    /// Leases executions from a queue, waiting for the first one. Returns an empty list if none arrives in
-    /// time.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn lease(
-        self,
-        caller: &Caller,
-        request: &LeaseRequest,
-    ) -> Result<Vec<LeasedExecution>, ServiceError> {
-        self.lease_while(caller, request, || true).await
-    }
-
-    /// As [`WorkerService::lease`], but stops waiting and leases nothing once `is_authorized` returns false.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    pub async fn lease_while(
-        self,
-        caller: &Caller,
-        request: &LeaseRequest,
-        is_authorized: impl Fn() -> bool,
-    ) -> Result<Vec<LeasedExecution>, ServiceError> {
-        let jobs = self.lease_jobs(caller, request, true, &is_authorized).await?;
-        Ok(jobs.into_iter().filter_map(Job::into_execution).collect())
-    }
-
-    /// As [`WorkerService::lease_while`], with all that is known of each job.
+    /// Leases executions from a queue, waiting for the first one. Returns an empty list if none arrives in time, or once
+    /// `is_authorized` returns false.
     ///
     /// # Errors
     /// [`ServiceError`].
@@ -380,14 +353,14 @@ impl<'a> WorkerService<'a> {
         caller: &Caller,
         execution: ExecutionId,
         token: u64,
-    ) -> Result<LeaseExtension, ServiceError> {
+    ) -> Result<LeaseRenewal, ServiceError> {
         caller.may(Permission::Work)?;
         let now = self.now();
         let heartbeat = Heartbeat { tenant: caller.tenant().into(), execution, token };
         match self.deps.leader.heartbeat(heartbeat).await? {
             HeartbeatResponse::Until { lease_millis, cancel } => {
                 let holds = Span(lease_millis);
-                Ok(LeaseExtension { holds, until: now.plus(holds), cancel })
+                Ok(LeaseRenewal { holds, until: now.plus(holds), cancel })
             }
             HeartbeatResponse::Stale => Err(Rejection::StaleLease.into()),
             HeartbeatResponse::NoSuchExecution => Err(self.not_held(caller, execution).await),
@@ -436,21 +409,6 @@ impl<'a> WorkerService<'a> {
         Ok(known().unwrap_or(STEP_RESULTS_BYTES_MAX))
     }
 
-    /// Completes an attempt.
-    ///
-    /// # Errors
-    /// [`Rejection::StaleLease`] if the attempt has already ended or another worker holds the execution.
-    #[boxed('a)]
-    pub async fn complete_attempt(
-        self,
-        caller: &Caller,
-        execution: ExecutionId,
-        token: u64,
-        outcome: AttemptOutcome,
-    ) -> Result<Arc<ExecutionRow>, ServiceError> {
-        self.complete_attempt_with(caller, execution, token, outcome, None).await
-    }
-
     /// Starts receiving the files of a leased attempt; `None` if the caller does not hold it.
     ///
     /// # Errors
@@ -473,12 +431,12 @@ impl<'a> WorkerService<'a> {
         if is_leased { self.agent_service().begin_delivery(execution, token).await } else { Ok(None) }
     }
 
-    /// As [`Self::complete_attempt`], with files.
+    /// Completes an attempt, with the files of `delivery`.
     ///
     /// # Errors
-    /// As that method.
+    /// [`Rejection::StaleLease`] if the attempt has already ended or another worker holds the execution.
     #[boxed('a)]
-    pub async fn complete_attempt_with(
+    pub async fn complete_attempt(
         self,
         caller: &Caller,
         execution: ExecutionId,

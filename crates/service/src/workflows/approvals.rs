@@ -194,7 +194,7 @@ impl WaitingApproval {
             task_name: caller.name_in_version(task, &whole.definition)?.to_owned(),
             task_version: whole.task_version,
             step: planned.name.clone(),
-            description: planned.step.extension.description.clone(),
+            description: planned.step.options.description.clone(),
             title: whole.binding.as_ref().and_then(|it| it.title.clone()).filter(|title| !title.is_empty()),
             requesters: state.requesters().to_vec(),
             requested_at: open.fired_at,

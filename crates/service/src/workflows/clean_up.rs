@@ -50,8 +50,7 @@ impl<'a> WorkflowService<'a> {
 /// The steps other than `finally` that kept a run from succeeding.
 fn unfinished_steps<'a>(plan: &'a Plan, run: &'a WorkflowView) -> impl Iterator<Item = &'a WorkflowStep> {
     let steps = plan.steps.iter().zip(&run.steps).filter(|(planned, step)| {
-        let has_failed =
-            step.status.is_some_and(Status::is_failure) && !planned.step.extension.allows_failure;
+        let has_failed = step.status.is_some_and(Status::is_failure) && !planned.step.options.allows_failure;
         !planned.step.is_finally
             && (has_failed || step.status == Some(Status::Cancelled) || step.was_stopped())
     });

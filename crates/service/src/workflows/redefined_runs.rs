@@ -104,9 +104,9 @@ impl Redefinition<'_> {
     ) -> bool {
         let Some(former) = self.before.steps.get(usize::from(earlier.position)) else { return false };
         let (old, new) = (&former.step, &planned.step);
-        let paths = new.extension.expression.as_ref().map(Expression::paths).unwrap_or_default();
-        let has_other_condition = (&old.condition, &old.extension.expression)
-            != (&new.condition, &new.extension.expression)
+        let paths = new.options.expression.as_ref().map(Expression::paths).unwrap_or_default();
+        let has_other_condition = (&old.condition, &old.options.expression)
+            != (&new.condition, &new.options.expression)
             || new.condition.keys().any(|pointer| self.reads_change(pointer.split('/').skip(1)))
             || paths.iter().any(|path| self.reads_change(path.iter().map(String::as_str)));
 
@@ -168,7 +168,7 @@ impl Redefinition<'_> {
                 |axis| matches!(axis, Axis::From(pointer) if self.reads_change(pointer.split('/').skip(1))),
             );
         let has_other_items = former.step.matrix != planned.step.matrix
-            || former.step.extension.split != planned.step.extension.split
+            || former.step.options.split != planned.step.options.split
             || former.each_host != planned.each_host && !planned.is_by_host()
             || reads_change;
         if has_other_items && earlier.status != Some(Status::Succeeded) {

@@ -11,7 +11,6 @@ use escapement_domain::command::{Reopening, Request};
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::extension::RejectionExtension;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::{COMMAND_BYTES_MAX, NAME_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_domain::response::Rejection;
@@ -135,8 +134,7 @@ impl<'a> WorkflowService<'a> {
         // Continuing would keep an allowed failure.
         let plan = self.plan_of(run).await?;
         let planned = plan.as_ref().and_then(|plan| plan.steps.get(usize::from(position)));
-        let is_allowed =
-            row.status.is_failure() && planned.is_some_and(|it| it.step.extension.allows_failure);
+        let is_allowed = row.status.is_failure() && planned.is_some_and(|it| it.step.options.allows_failure);
         let continues = item.is_some() && !is_allowed || is_skipped && !is_forced;
         if continues {
             return Ok(None);
@@ -204,9 +202,7 @@ impl<'a> WorkflowService<'a> {
         let intent = Intent::OfTask(run.task, self.with_override(Request::RetryExecution(Box::new(request))));
         match (self.execute(caller, intent).await, refusal) {
             (
-                Err(ServiceError::Rejected(
-                    Rejection::WrongStatus { .. } | Rejection::Extension(RejectionExtension::LostValue(..)),
-                )),
+                Err(ServiceError::Rejected(Rejection::WrongStatus { .. } | Rejection::LostValue(..))),
                 Some(refusal),
             ) => Err(refusal),
             (committed, _) => self.task_service().recorded_execution(caller, committed?.index, run.id).await,
@@ -458,7 +454,7 @@ pub(super) fn check_size(bytes: usize) -> Result<(), ServiceError> {
 fn recalled_status(planned: &PlannedStep, step: &WorkflowStep, has_hosts: bool) -> Option<Status> {
     let was_prevented = step.was_stopped()
         || step.status.is_none() && (has_hosts || !step.items.is_empty())
-        || planned.step.extension.allows_failure && step.rows().any(|row| lacked_inputs(row));
+        || planned.step.options.allows_failure && step.rows().any(|row| lacked_inputs(row));
     if was_prevented { Some(Status::Cancelled) } else { step.status }
 }
 
@@ -510,8 +506,8 @@ pub(super) fn ended_steps(
         let counted = items.filter(|(_, row)| is_kept || row.status == Status::Succeeded);
         let is_read = keeps_all_results || read.contains(&usize::from(step.position));
         let hosts = hosts.get(&step.position).filter(|_| !is_kept);
-        let mut results = results(own.chain(counted.clone()).filter(|_| is_read));
-        results.extend(recalled_split(step).filter(|_| !is_kept).map(|split| split.to_kept()));
+        let results = results(own.chain(counted.clone()).filter(|_| is_read));
+        let split = if is_kept { None } else { recalled_split(step) };
         KeptStep {
             step: step.position,
             status: Some(status),
@@ -524,6 +520,7 @@ pub(super) fn ended_steps(
             matrix: None,
             skip_cause: recalled_end(run, step, status).skip_cause,
         }
+        .with_split(split)
     };
     (ended.into_iter().map(recalled).collect(), repeated)
 }
@@ -532,7 +529,7 @@ pub(super) fn ended_steps(
 fn recalled_split(step: &WorkflowStep) -> Option<SplitState> {
     let mut split = None::<SplitState>;
     for (item, row) in &step.items {
-        let shard = row.binding.as_ref()?.extension.shard.as_ref()?;
+        let shard = row.binding.as_ref()?.options.shard.as_ref()?;
         let split = split.get_or_insert_default();
         split.history = shard.history;
 

@@ -6,7 +6,6 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Reopening, Request};
 use escapement_domain::execution::state::Status;
-use escapement_domain::extension::{RejectionExtension, RequestExtension};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::NAME_BYTES_MAX;
 use escapement_domain::response::Rejection;
@@ -88,7 +87,7 @@ impl<'a> WorkflowService<'a> {
             let prepared = self.skipping_reopening(caller, &run, step, skip, as_of).await;
             self.reopen(caller, &run, prepared, as_of).await?;
         } else {
-            let request = Request::Extension(RequestExtension::SkipStep(id, skip, Since));
+            let request = Request::SkipStep { run: id, skip, since: Since };
             let committed = self.execute(caller, Intent::Shared(request)).await?;
             self.await_folded(committed.index).await?;
         }
@@ -107,8 +106,12 @@ impl<'a> WorkflowService<'a> {
         // A retry recalls a step that a cancellation has prevented like one that it has interrupted.
         let is_unsuccessful = step.status.is_some_and(|it| it.is_failure() || it == Status::Cancelled);
         if !is_unsuccessful || run.status == Status::Succeeded {
-            let refusal = RejectionExtension::Unskippable(step.name.clone(), SkipRefusal::NotFailed, Since);
-            return Err(Rejection::Extension(refusal).into());
+            let refusal = Rejection::Unskippable {
+                step: step.name.clone(),
+                refusal: SkipRefusal::NotFailed,
+                since: Since,
+            };
+            return Err(refusal.into());
         }
         self.execution_service().refuse_repetition(caller, run)?;
 

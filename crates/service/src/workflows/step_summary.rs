@@ -189,7 +189,7 @@ impl<'a> WorkflowService<'a> {
         let steps = definition.action.steps();
         let needs_items = steps.iter().any(|step| {
             let may_have_items = step.has_items() || step.hosts.is_some() || definition.hosts.is_some();
-            may_have_items && step.extension.allows_failure || definition.is_rollout()
+            may_have_items && step.options.allows_failure || definition.is_rollout()
         });
         u16::try_from(steps.len() + usize::from(definition.workspace().is_some()))
             .ok()

@@ -13,7 +13,6 @@ use escapement_domain::command::Request;
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::binding::Binding;
 use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::json::{Alteration, Json};
 use escapement_domain::task::sealed::Sealed;
@@ -127,10 +126,7 @@ impl WorkflowStep {
 }
 
 fn was_stopped(row: &Arc<ExecutionRow>) -> bool {
-    matches!(
-        row.skip_reason(),
-        Some(SkipReason::RunStopped { .. } | SkipReason::Extension(SkipReasonExtension::NoWorkspace(_)))
-    )
+    matches!(row.skip_reason(), Some(SkipReason::RunStopped { .. } | SkipReason::NoWorkspace(_)))
 }
 
 impl WorkflowView {

@@ -2,8 +2,6 @@
 //!
 //! The MySQL driver trusts that list in addition to `ssl-ca`, and has no option against it. MySQL's `VERIFY_CA` does not
 //! compare the host's name, so the owner of any public certificate could pose as the server.
-//!
-//! Programs should use the HTTP API or an SDK rather than this crate.
 
 use rustls_pki_types::{Der, TrustAnchor};
 

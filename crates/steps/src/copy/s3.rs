@@ -117,6 +117,7 @@ fn key_of(path: &str) -> io::Result<Key> {
 impl<'a> Bucket<'a> {
     pub(super) fn open(url: &Url, inputs: &Inputs, waiter: &'a Waiter) -> Result<Self, Failure> {
         // The program has no other provider of cryptography.
+        #[expect(deprecated, reason = "`ring` is the program's only cryptography")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let access_key_id = inputs.text("access_key_id")?;
         let secret_access_key = inputs.text("secret_access_key")?;

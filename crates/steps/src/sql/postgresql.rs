@@ -436,7 +436,7 @@ impl Session for Postgresql {
              WHERE typtype <> 'd' ORDER BY number",
             escape_literal(table)
         ))?;
-        let columns = values.chunks_exact(3).map(|column| TableColumn {
+        let columns = values.as_chunks::<3>().0.iter().map(|column| TableColumn {
             name: column[0].clone(),
             kind: kind_of(column[1].parse().unwrap_or(0), column[2].parse().unwrap_or(-1)),
         });

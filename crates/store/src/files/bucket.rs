@@ -71,7 +71,7 @@ impl BucketArchive {
     pub(super) fn from_environment(place: &str) -> io::Result<Self> {
         let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
         // The program has no other provider of cryptography.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        escapement_security::install_tls_provider();
         let client_options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
         let retry = RetryConfig { retry_timeout: REQUEST_TIMEOUT, ..RetryConfig::default() };
         // Objects are deleted one at a time, and some stores lack the bulk request.

@@ -33,7 +33,7 @@ impl Catalogue {
         let file = |line: &str| {
             let (length, file) = line.split_once(' ')?;
             let (within, name) = file.rsplit_once('/')?;
-            Some((name.to_owned(), length.parse().ok()?)).filter(|_| within == folder)
+            if within == folder { Some((name.to_owned(), length.parse().ok()?)) } else { None }
         };
         Ok(Some(lines.filter_map(file).collect()))
     }

@@ -47,6 +47,7 @@ impl Exporter {
         metrics: Metrics,
     ) -> Result<Self, String> {
         // A crypto provider that is already installed works just as well.
+        #[expect(deprecated, reason = "`ring` is the program's only cryptography")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = with_keepalive(Client::builder()).redirect(redirect::Policy::none()).timeout(TIMEOUT);
         let client = client.build().map_err(|error| error.to_string())?;

@@ -20,9 +20,8 @@ use std::sync::Arc;
 use escapement_domain::by_date::DateEvent;
 use escapement_domain::counting::RunDates;
 use escapement_domain::event::Event;
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::{Binding, StartOptions};
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::extension::{BindingExtension, EventExtension};
 use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
 use escapement_domain::json::Json;
 use escapement_domain::ledger::Day;
@@ -48,7 +47,7 @@ struct Inputs {
 impl Inputs {
     fn of(binding: Option<&Binding>) -> Self {
         let values = by_name(binding.and_then(|it| it.parameters.as_ref()));
-        Self { values, hosts: BindingExtension::of(binding).hosts.clone() }
+        Self { values, hosts: StartOptions::of(binding).hosts.clone() }
     }
 
     /// The execution that a parameter names.
@@ -206,7 +205,7 @@ impl Witness<'_> {
             | Event::TaskTimedOut { execution, .. }
             | Event::TaskCancelled { execution, .. }
             | Event::TaskLost { execution, .. } => self.end(*execution, Progress::Failed),
-            Event::Extension(EventExtension::Resolved(task, at, ..)) => self.read_resolution(*task, *at),
+            Event::Resolved { task, at, .. } => self.read_resolution(*task, *at),
             event if let Some(StartEvent::PreviousRead(_, execution, binding)) = event.start_event() => {
                 self.check_watermark(*execution, binding);
             }

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use escapement_domain::event::Event;
+use escapement_domain::execution::binding::StartOptions;
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::extension::BindingExtension;
 use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
@@ -40,7 +40,7 @@ impl BackfillChecker {
                 binding,
                 ..
             } => {
-                if BindingExtension::of(binding.as_deref()).is_catch_up {
+                if StartOptions::of(binding.as_deref()).is_catch_up {
                     self.instants.insert(*execution, *instant);
                 }
                 let next = self.remaining.get_mut(&(*task, *backfill)).and_then(VecDeque::pop_front);

@@ -2,7 +2,6 @@
 
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::Occurrence;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
 
@@ -63,7 +62,7 @@ fn case_of(models: &TaskModels, record: &Record) -> Option<Case> {
     Some(match &record.event {
         Event::TaskScheduled { occurrence: Occurrence::Called { .. }, held: true, .. } => Case::WaitingCall,
         Event::TaskScheduled { occurrence: Occurrence::Timer { .. }, .. } => Case::Timer,
-        Event::TaskScheduled { binding: Some(binding), .. } if binding.extension.is_catch_up => Case::CatchUp,
+        Event::TaskScheduled { binding: Some(binding), .. } if binding.options.is_catch_up => Case::CatchUp,
         Event::TaskScheduled { .. } if task.is_held => Case::StartUnderHold,
         Event::TaskScheduled { .. } if is_frozen => Case::StartInWindow,
         Event::TaskStarted { execution, .. } if is_frozen && !task.open.get(execution)?.has_begun() => {
@@ -72,8 +71,8 @@ fn case_of(models: &TaskModels, record: &Record) -> Option<Case> {
         Event::TaskSkipped { occurrence: Occurrence::Event(_), reason: SkipReason::Overlap, .. } => {
             Case::SkippedEvent
         }
-        Event::Extension(EventExtension::RunHeld(..)) => Case::HeldRun,
-        Event::Extension(EventExtension::ExecutionRedefined(..)) => Case::Redefinition,
+        Event::RunHeld { .. } => Case::HeldRun,
+        Event::ExecutionRedefined { .. } => Case::Redefinition,
         event => match event.start_event()? {
             StartEvent::Joined(..) => Case::Join,
             StartEvent::DelayEnded(..) => Case::Delay,

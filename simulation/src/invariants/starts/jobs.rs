@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_domain::event::{Event, GiveUpCause, RequeueCause, SkipReason};
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
@@ -104,7 +103,7 @@ impl JobChecker {
         self.requested.insert(id, job.clone());
         self.delayed_until.extend(job.delay.map(|delay| (id, record.header.at.plus(delay))));
         let is_as_requested = binding.as_ref().is_some_and(|binding| {
-            let options = &binding.extension;
+            let options = &binding.options;
             (&options.key, options.delay, options.priority) == (&job.key, job.delay, job.priority)
                 && binding.parameters.as_ref().and_then(Sealed::text) == Some(job.parameters)
         });
@@ -124,7 +123,7 @@ impl JobChecker {
         let until = self.delayed_until.get(&id).copied();
         match &record.event {
             Event::TaskReopened { .. } => drop(self.delayed_until.remove(&id)),
-            Event::Extension(EventExtension::ExecutionRedefined(.., binding, _)) => {
+            Event::ExecutionRedefined { binding, .. } => {
                 let values = binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
                 let is_kept = self.requested.get(&id).is_none_or(|job| values == Some(job.parameters));
                 let is_waiting = task.open.get(&id).is_some_and(|open| !open.is_running);

@@ -3,7 +3,6 @@
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::event::{Event, RequeueCause};
 use escapement_domain::execution::state::Holder;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::record::Record;
 use escapement_domain::task::sealed::Sealed;
 use escapement_service::problems::ProblemKind;
@@ -72,7 +71,7 @@ const WORKFLOWS: [Alteration; 5] = [
         duplicate_where(evidence, is_assignment)
     }),
     ("members", "an assigned name is no member of the pool", |evidence| {
-        drop_all(evidence, |event| matches!(event, Event::Extension(EventExtension::PoolMembers(..))))
+        drop_all(evidence, |event| matches!(event, Event::PoolMembers { .. }))
     }),
 ];
 
@@ -109,7 +108,7 @@ fn keep_listed(evidence: &mut Evidence, kind: ProblemKind) -> bool {
 }
 
 fn is_assignment(event: &Event) -> bool {
-    matches!(event, Event::Extension(EventExtension::MembersAssigned(..)))
+    matches!(event, Event::MembersAssigned { .. })
 }
 
 #[test]

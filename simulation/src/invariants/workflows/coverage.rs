@@ -2,7 +2,6 @@
 
 use escapement_domain::event::{Event, PlacementEvent, SkipReason};
 use escapement_domain::execution::state::{Holder, Occurrence};
-use escapement_domain::extension::EventExtension;
 use escapement_domain::workflow::WorkflowEvent;
 
 use crate::evidence::Evidence;
@@ -11,7 +10,7 @@ type Case = (&'static str, usize, fn(&Event) -> bool);
 
 /// Each case, and how often it must occur.
 const CASES: [Case; 11] = [
-    ("memory limits", 1, |event| matches!(event, Event::Extension(EventExtension::Memory(..)))),
+    ("memory limits", 1, |event| matches!(event, Event::Memory(..))),
     ("quotas", 1, |event| matches!(event, Event::Placement(PlacementEvent::QuotaPut { .. }))),
     ("runs", 30, |event| matches!(event, Event::TaskStarted { holder: Holder::Cluster { .. }, .. })),
     ("matrices", 10, |event| matches!(event, Event::Workflow(WorkflowEvent::MatrixExpanded { .. }, _))),

@@ -79,7 +79,7 @@ impl LoadChecker {
     pub(super) fn read(&mut self, event: &Event) -> Checked {
         match event {
             Event::TaskCreated { task, definition, .. }
-                if definition.open_definition().is_ok_and(|it| it.extension.reads_previous) =>
+                if definition.open_definition().is_ok_and(|it| it.reads_previous) =>
             {
                 self.loads.insert(*task, Load::default());
             }

@@ -29,7 +29,6 @@ use std::collections::BTreeMap;
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence, Status};
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
 use escapement_domain::task::sealed::Sealed;
@@ -150,7 +149,7 @@ impl Checker {
             }
             Event::TaskTimedOut { execution, .. } => return self.ended(*execution, Status::TimedOut, None),
             Event::TaskLost { execution, .. } => return self.ended(*execution, Status::Lost, None),
-            Event::Extension(EventExtension::StepSkipped(_, id, skip, _)) => {
+            Event::StepSkipped { run: id, skip, .. } => {
                 let Some(run) = self.runs.get_mut(id) else { return Ok(()) };
                 let step = usize::from(skip.step);
                 run.skip(step);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::{CancelCause, Status};
-use escapement_domain::extension::SkipReasonExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::json::Json;
 use escapement_domain::task::definition::Definition;
@@ -77,7 +76,7 @@ impl Expected {
                 | (Self::WhenUnmet, SkipReason::NeedUnsuccessful { .. } | SkipReason::NoneFailed)
                 | (Self::OutcomeDiffers, SkipReason::RunOutcome { .. })
                 | (Self::IfUnmet, SkipReason::ValuesDiffer { .. })
-                | (Self::IfUnmet, SkipReason::Extension(SkipReasonExtension::ExpressionFalse(..)))
+                | (Self::IfUnmet, SkipReason::ExpressionFalse(..))
         )
     }
 }
@@ -118,12 +117,12 @@ impl RunModel {
     pub(super) fn finish(&mut self) {
         for step in 0..self.steps.len() {
             let model = &self.steps[step];
-            let status =
-                if model.was_stopped || model.lacked_inputs && self.step(step).extension.allows_failure {
-                    Some(Status::Cancelled)
-                } else {
-                    self.status(step)
-                };
+            let status = if model.was_stopped || model.lacked_inputs && self.step(step).options.allows_failure
+            {
+                Some(Status::Cancelled)
+            } else {
+                self.status(step)
+            };
             self.steps[step].settled = status;
         }
         self.is_running = false;
@@ -254,7 +253,7 @@ impl RunModel {
     /// Its status, with an allowed failure and an operator's skip as a success.
     pub(super) fn outcome(&self, step: usize) -> Option<Status> {
         let is_allowed = |status: Status| {
-            status.is_failure() && self.step(step).extension.allows_failure && !self.steps[step].lacked_inputs
+            status.is_failure() && self.step(step).options.allows_failure && !self.steps[step].lacked_inputs
         };
         let has_passed = |status| is_allowed(status) || self.steps[step].is_left_out;
         self.status(step).map(|status| if has_passed(status) { Status::Succeeded } else { status })
@@ -262,7 +261,7 @@ impl RunModel {
 
     /// `is_joined` says that a join lies on the path that has led here.
     fn lacks_approval(&self, step: usize, is_joined: bool) -> bool {
-        let is_joined = is_joined || self.step(step).extension.is_join;
+        let is_joined = is_joined || self.step(step).options.is_join;
         self.needs(step).any(|need| {
             let is_ungranted =
                 self.step(need).approval().is_some() && self.status(need) != Some(Status::Succeeded);
@@ -281,7 +280,7 @@ impl RunModel {
 
     /// The value of a step's expression, which is always `PATH == 1`; `None` if the path leads nowhere.
     fn expression(&self, step: usize) -> Option<bool> {
-        let Some(expression) = &self.step(step).extension.expression else { return Some(true) };
+        let Some(expression) = &self.step(step).options.expression else { return Some(true) };
         let path = expression.text().strip_suffix(" == 1")?;
         Some(self.value(&format!("/{}", path.replace('.', "/")))?.to_string() == "1")
     }
@@ -294,7 +293,7 @@ impl RunModel {
         let when_holds = match self.step(step).when {
             When::Succeeded if is_finally => self.has_succeeded(),
             When::Failed if is_finally => !self.has_succeeded(),
-            When::Succeeded if self.step(step).extension.is_join => !self.follows_failure(step),
+            When::Succeeded if self.step(step).options.is_join => !self.follows_failure(step),
             When::Succeeded => self.needs(step).all(|need| self.outcome(need) == Some(Status::Succeeded)),
             When::Failed => needs.iter().any(|status| status.is_failure()),
             When::Always => true,
@@ -328,11 +327,11 @@ impl RunModel {
             };
             // A step with exclusions has one axis.
             let Json::List(mut values) = values? else { return None };
-            let excluded = || self.step(step).extension.exclude.iter().flat_map(BTreeMap::values);
+            let excluded = || self.step(step).options.exclude.iter().flat_map(BTreeMap::values);
             values.retain(|value| excluded().all(|other| *other != value.to_string()));
             u32::try_from(values.len()).ok()
         };
-        self.step(step).matrix.values().map(length).chain(self.step(step).extension.split.map(Some)).product()
+        self.step(step).matrix.values().map(length).chain(self.step(step).options.split.map(Some)).product()
     }
 
     /// The value at a pointer into a parameter, or into the result of a step without a matrix.

@@ -3,7 +3,6 @@
 
 use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::event::Event;
-use escapement_domain::extension::EventExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::test_exemption::Exemption;
 
@@ -20,7 +19,7 @@ impl QuarantineChecker {
     pub(super) fn read(&mut self, event: &Event) -> Checked {
         let replaced = self.replaced.take();
         let is_kept = match event {
-            Event::Extension(EventExtension::Exemption(change, task, _)) => {
+            Event::Exemption { change, task, .. } => {
                 let at = self.set.iter().position(|(id, it)| id == task && it.target == *change.target());
                 let expected = at.map(|at| self.set.remove(at).1);
                 self.set.extend(change.exemption().map(|it| (*task, it.clone())));

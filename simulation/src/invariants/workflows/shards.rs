@@ -22,14 +22,14 @@ impl Checker {
     pub(super) fn read_shard(&mut self, event: &Event) -> Checked {
         let Some(place) = event.execution().and_then(|id| self.steps.get(&id)) else { return Ok(()) };
         let Some(run) = self.runs.get(&place.run) else { return Ok(()) };
-        let Some((item, count)) = place.item.zip(run.step(place.step).extension.split) else { return Ok(()) };
+        let Some((item, count)) = place.item.zip(run.step(place.step).options.split) else { return Ok(()) };
         let group = (place.run, place.step, item / count);
         let is_own = |shard: &Shard| shard.group == group && shard.item == item;
 
         match event {
             Event::TaskScheduled { binding: Some(binding), .. } => {
                 let shard = binding
-                    .extension
+                    .options
                     .shard
                     .as_ref()
                     .filter(|it| (it.index, it.count) == (item % count + 1, count));

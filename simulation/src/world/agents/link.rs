@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use escapement_actors::agent::{Cluster, SyncError};
 use escapement_domain::agent::AgentId;
-use escapement_domain::agent::protocol::{HostRequest, HostResponse, SyncRequest, SyncResponse};
+use escapement_domain::agent::protocol::{SyncRequest, SyncResponse};
 use escapement_domain::codec::{self, Since};
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::identifier::NodeId;
@@ -46,18 +46,13 @@ pub(super) enum Partition {
     EmptyNode,
 }
 
-type Exchange = (HostRequest, oneshot::Sender<Result<HostResponse, SyncError>>);
+type Exchange = (SyncRequest, oneshot::Sender<Result<SyncResponse, SyncError>>);
 
 /// The agent's end of a link. A port must be `Send`, which the world is not.
 pub(super) struct LinkPort(mpsc::UnboundedSender<Exchange>);
 
 impl Cluster for LinkPort {
     fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
-        let response = self.exchange(request.into());
-        Box::pin(async { Ok(response.await?.sync) })
-    }
-
-    fn exchange(&self, request: HostRequest) -> BoxFuture<'static, Result<HostResponse, SyncError>> {
         let (reply, response) = oneshot::channel();
         // If the link is gone, so is `reply`.
         let _ = self.0.send((request, reply));
@@ -95,7 +90,7 @@ impl Link {
         (link, LinkPort(port))
     }
 
-    async fn exchange(&self, request: HostRequest) -> Option<Result<HostResponse, SyncError>> {
+    async fn exchange(&self, request: SyncRequest) -> Option<Result<SyncResponse, SyncError>> {
         let home = self.world.home(TENANT);
         let is_moved = self.world.context.draw(|rng| rng.per_mille(MOVED_PER_MILLE));
         let current = self.node.get().filter(|node| !is_moved && home.is_member_awake(*node));
@@ -107,7 +102,7 @@ impl Link {
         }
         let (number, name) = self.agent.clone();
         let sync = move |service, tenant| {
-            async move { LocalCluster::new(service, (tenant, name)).exchange(request).await }.boxed_local()
+            async move { LocalCluster::new(service, (tenant, name)).sync(request).await }.boxed_local()
         };
         let response = if home.shard.is_some() {
             home.call_in_stay(node?, TENANT, SILENCE_MS, sync).await

@@ -347,7 +347,7 @@ impl Supervisors for HostSupervisors {
         self.check()?;
         let order = codec::decode::<Order, MESSAGE_BYTES_MAX>("order", &order.0).map_err(io::Error::other)?;
         let (execution, token) = id;
-        let reboots = order.action.extension().reboots;
+        let reboots = order.action.setup().reboots;
         let Order { task, scheduled_at, attempt, .. } = order;
         let guard =
             self.target.begin(self.node, AttemptStart { task, execution, scheduled_at, attempt, token });

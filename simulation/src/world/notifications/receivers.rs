@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use escapement_actors::ports::Clock;
 use escapement_domain::identifier::NodeId;
-use escapement_service::notifications::{Channel, DeliveryError, DeliveryFailure, Message, Messenger, Retry};
+use escapement_service::notifications::{Channel, DeliveryFailure, Message, Messenger, Retry};
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, TryFutureExt};
 use parking_lot::Mutex;
 
 use crate::notifications::{NotificationEvidence, Receipt, Response};
@@ -78,10 +78,6 @@ fn receiver_name(channel: Channel) -> String {
 }
 
 impl Messenger for SimMessenger {
-    fn send(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryError>> {
-        self.attempt(channel, message).map_err(|failure| DeliveryError(failure.error)).boxed()
-    }
-
     fn attempt(&self, channel: Channel, message: Message) -> BoxFuture<'static, Result<(), DeliveryFailure>> {
         let destination = receiver_name(channel);
         let response = self.receivers.faults.lock().get(&*destination).copied().unwrap_or_default();
@@ -95,7 +91,7 @@ impl Messenger for SimMessenger {
         });
         self.receivers.evidence.lock().receipts.push(receipt);
         let quick = self.context.draw(|rng| rng.between(1, RESPONSE_MS_MAX));
-        let failure = |error: &str, retry| Err(DeliveryFailure { error: error.into(), retry });
+        let failure = |error: &str, retry| Err(DeliveryFailure::new(error, retry));
         let (takes_ms, result) = match response {
             Response::Accepted => (quick, Ok(())),
             Response::Failed => (quick, failure("status 503", Retry::WithBackoff)),

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use escapement_domain::codec::Since;
-use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
 use escapement_domain::task::definition::{Definition, Overlap};
@@ -110,12 +109,9 @@ impl World {
         let window =
             Window { weekly: false, from: minute(first), to: minute(first + minutes), timezone: None };
         ClientRequest::PutCalendar(Box::new(Calendar {
-            description: String::new(),
             mode: CalendarMode::Exclude,
-            timezone: None,
-            days: Vec::new(),
             windows: vec![window],
-            extension: CalendarExtension::default(),
+            ..Calendar::default()
         }))
     }
 

@@ -62,7 +62,7 @@ impl Order {
             }
             Self::Backfill(task, number) => {
                 let range = BackfillRange::between(due(number).minus(Span::seconds(1)), due(number));
-                service.schedule_service().backfill(caller, task, range).await.map(drop)
+                service.schedule_service().backfill(caller, task, range, None).await.map(drop)
             }
             Self::Skip(task, number) => {
                 service.schedule_service().change_occurrence(caller, task, due(number), Change::Skip).await

@@ -81,7 +81,7 @@ impl Order {
                 let correction = read::document(parse(&body)?, RetryCorrection::read)
                     .map_err(|faults| ServiceError::Invalid { faults })?;
                 let service = service.correcting(correction).await?;
-                service.execution_service().retry_execution(&caller, execution).await.map(drop)
+                service.execution_service().retry_execution(&caller, execution, false).await.map(drop)
             }
             OrderKind::Rerun { date, is_downstream } => {
                 let mut rerun = RerunRequest { task, date, is_downstream, confirmed: None };
@@ -135,6 +135,6 @@ impl Order {
             BackfillRange { from, to, again: self.is_again, regular: self.is_regular, concurrency: 1 };
         let values = self.values();
         let values = values.as_deref().map(parse).transpose()?;
-        service.schedule_service().backfill_with(caller, self.task, range, values).await.map(drop)
+        service.schedule_service().backfill(caller, self.task, range, values).await.map(drop)
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::codec::Since;
-use escapement_domain::extension::{CalendarExtension, TriggerExtension};
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::ledger::Day;
 use escapement_domain::monitor::QUEUE;
@@ -12,7 +11,7 @@ use escapement_domain::schedule::{BusinessDays, Roll};
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::{Definition, Overlap};
 use escapement_domain::task::parameters::Parameter;
-use escapement_domain::task::trigger::{AfterCondition, Dst, Syntax, Trigger};
+use escapement_domain::task::trigger::{AfterCondition, Dst, Syntax, Trigger, TriggerOptions};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::{Call, Step, StepWork, Wait};
 use escapement_service::Service;
@@ -122,15 +121,11 @@ fn with_shop(mut definition: Definition) -> Definition {
 async fn put_calendar(world: &World, closed: Day) {
     // Day 0 was a Thursday, and a calendar counts from Monday.
     let weekday = (0, u8::try_from((closed.0 + 3) % 7).unwrap_or(0));
-    let mut extension = CalendarExtension::default();
-    extension.has_weekdays = true;
     let calendar = Calendar {
-        description: String::new(),
         mode: CalendarMode::Exclude,
-        timezone: None,
         days: vec![Days::Yearly { from: weekday, to: weekday }],
-        windows: Vec::new(),
-        extension,
+        has_weekdays: true,
+        ..Calendar::default()
     };
 
     loop {
@@ -153,10 +148,10 @@ fn close(next: Timestamp, closed: Day) -> Definition {
     let minutes = next.0 / 60_000;
     let trigger = cron(format!("{} {} * * {first},{second}", minutes % 60, minutes / 60 % 24));
 
-    let mut rules = TriggerExtension::default();
+    let mut rules = TriggerOptions::default();
     rules.dates.business_days = Some(BusinessDays { calendar: CALENDAR.into(), roll: Roll::Next, offset: 0 });
     let mut definition = with_shop(task("close", trigger, action(350)));
-    definition.extension.change(|extension| extension.triggers = vec![rules]);
+    definition.trigger_options = vec![rules];
     definition
 }
 
@@ -171,7 +166,7 @@ fn load() -> Definition {
     let since = Parameter { schema: "{}".into(), default: Some(r#""none""#.into()), from };
     definition.parameters.insert(WATERMARK.into(), since);
     definition.overlap = Overlap::QueueOne;
-    definition.extension.change(|extension| extension.reads_previous = true);
+    definition.reads_previous = true;
     definition
 }
 

@@ -9,7 +9,7 @@ use crate::execution::state::Execution;
 use crate::footprint::Account;
 use crate::identifier::TenantId;
 use crate::memory::MemoryUsage;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
@@ -28,14 +28,14 @@ pub(in crate::replica) fn size_of_value(value: Option<&Sealed>) -> usize {
 }
 
 pub(in crate::replica) fn bytes_of_task(task: &Task) -> usize {
-    let state = &task.activity.extension;
+    let state = &task.activity.carryover;
     let state_bytes = size_of_value(state.watermarks.as_ref()) + state.exemptions.memory_bytes();
     TASK_BYTES + task.definition.size() + state_bytes
 }
 
 fn bytes_of(open: &Execution) -> usize {
     let bound = open.binding.as_ref().map_or(0, |binding| {
-        let options = &binding.extension;
+        let options = &binding.options;
         let of_key = options
             .key
             .as_ref()
@@ -69,7 +69,7 @@ impl Accounts {
     }
 
     pub(super) fn remove_legacy(&mut self, open: &Execution) {
-        if !Defect::LeakedAccount.is_planted() {
+        if !Bug::LeakedAccount.is_planted() {
             self.executions.remove(open.tenant, bytes_of(open));
         }
 

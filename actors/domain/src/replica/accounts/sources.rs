@@ -13,7 +13,7 @@ use std::sync::Arc;
 use crate::execution::state::Execution;
 use crate::footprint::{Footprint, Tally, account, footprint};
 use crate::identifier::{TaskId, TenantId};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::index::Index;
 use crate::replica::slots::Slots;
 use crate::task::rules::Rules;
@@ -135,7 +135,7 @@ impl Sources {
     }
 
     pub(in crate::replica) fn closed(&mut self, open: &Execution) {
-        if Defect::LeakedAccount.is_planted() {
+        if Bug::LeakedAccount.is_planted() {
             self.held.add(open.tenant, Execution::SIZE);
         }
 

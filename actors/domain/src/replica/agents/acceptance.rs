@@ -19,7 +19,7 @@ use crate::execution::failure::{Failure, FailureClass};
 use crate::execution::state::{CancelCause, Execution};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
@@ -97,7 +97,7 @@ impl Replica {
         match self.acceptance(open) {
             Some(Acceptance::Accepted { at, .. }) => {
                 let due = at.plus(open.rules.timeout).plus(TIMEOUT_MARGIN);
-                now >= due && now >= due.plus(open.kill_grace()) || Defect::EarlySilentTimeout.is_planted()
+                now >= due && now >= due.plus(open.kill_grace()) || Bug::EarlySilentTimeout.is_planted()
             }
             Some(Acceptance::Overdue(_)) => true,
             Some(Acceptance::Offered) | None => false,

@@ -18,7 +18,7 @@ use crate::execution::decide as execution_rules;
 use crate::execution::progress::{AttemptProgress, OutputProgress};
 use crate::execution::state::{Execution, Holder, Stage};
 use crate::limits::{AGENT_CHANGES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
@@ -46,7 +46,7 @@ impl Replica {
         self.is_bound(open)
             && open.cancelling.is_none()
             && agent.is_some_and(|agent| !agent.is_revoked)
-            && !planted::has(Bug::ReplacedBoundAttempt)
+            && !Bug::ReplacedBoundAttempt.is_planted()
     }
 
     pub(super) fn attempt_on_agent(&self, id: AttemptId) -> Option<(Arc<Execution>, AgentId, HeldAttempt)> {

@@ -8,9 +8,8 @@ use super::Agents;
 use crate::agent::{AgentEvent, AgentId};
 use crate::codec::Since;
 use crate::event::Event;
-use crate::extension::EventExtension;
 use crate::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::apply::ApplyContext;
 use crate::response::{Accepted, Rejection};
 use crate::task::state::PauseTerms;
@@ -53,8 +52,8 @@ impl ApplyContext<'_> {
         if let Some(terms) = terms
             && terms != self.replica.agents.drain_terms(&(self.tenant, name.clone()))
         {
-            let event = EventExtension::DrainTerms(name.clone(), terms.clone(), Since);
-            self.record(self.tenant, Event::Extension(event));
+            let event = Event::DrainTerms { name: name.clone(), terms: terms.clone(), since: Since };
+            self.record(self.tenant, event);
         }
         Ok(Accepted::Done)
     }
@@ -63,7 +62,7 @@ impl ApplyContext<'_> {
     pub(in crate::replica) fn end_drains(&mut self, now: Timestamp) -> Accepted {
         let mut ended = Vec::new();
         for (id, terms) in &self.replica.agents.drains {
-            if terms.until.is_some_and(|until| until <= now || Defect::ShortenedDrain.is_planted())
+            if terms.until.is_some_and(|until| until <= now || Bug::ShortenedDrain.is_planted())
                 && ended.len() < AGENT_CHANGES_PER_COMMAND_MAX
             {
                 ended.push(id.clone());

@@ -12,7 +12,7 @@ use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::GRANTS_PER_COMMAND_MAX;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::Work;
@@ -82,7 +82,7 @@ impl Replica {
     pub(in crate::replica) fn awaits_restart(&self, tenant: TenantId, needs: &HostRequirement) -> bool {
         if needs.if_offline != IfOffline::Skip
             || !self.supports(Capability::AwaitedRestarts)
-            || Defect::SkippedRestart.is_planted()
+            || Bug::SkippedRestart.is_planted()
         {
             return false;
         }

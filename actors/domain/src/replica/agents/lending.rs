@@ -17,7 +17,7 @@ use crate::execution::binding::Binding;
 use crate::execution::state::{Holder, Occurrence};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::Record;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
@@ -191,7 +191,7 @@ impl ApplyContext<'_> {
         // Once the cluster has settled an instant after the loan, it cannot go back.
         let until = if task.settled > loan.until { loan.until } else { after.min(loan.until) };
         let goes_back = until < task.settled && task.settled <= loan.until;
-        let is_dropped = planted::has(Bug::DroppedReturnedOccurrence);
+        let is_dropped = Bug::DroppedReturnedOccurrence.is_planted();
         let next = next.filter(|next| goes_back && *next <= task.settled && !is_dropped).or(task.next);
         self.settle_pending(key, through, LentDecision::Unknown);
         self.settle_pending(key, until, LentDecision::Missed);

@@ -11,7 +11,7 @@ use crate::day::Day;
 use crate::event::Event;
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::record::Record;
 use crate::replica::Replica;
 use crate::replica::chains::StepOutcome;
@@ -390,7 +390,7 @@ impl Replica {
             {
                 self.forget_old_dates(other, record.header.at);
                 let join = self.by_date.day_mut(other, date).join.get_or_insert_default();
-                if Defect::RepeatedDate.is_planted() {
+                if Bug::RepeatedDate.is_planted() {
                     join.has_run = false;
                 }
                 if !join.has_run {
@@ -450,7 +450,7 @@ impl Replica {
         task: TaskId,
         date: Day,
     ) -> Option<&StepOutcome> {
-        if Defect::StaleOutcome.is_planted() {
+        if Bug::StaleOutcome.is_planted() {
             return self
                 .by_date
                 .tasks
@@ -466,7 +466,7 @@ impl Replica {
     pub(super) fn ready_rerun(&self, key: TaskKey, date: Day) -> Option<&PendingRerun> {
         let rerun = self.by_date.day(key, date)?.rerun.as_deref()?;
         let is_met = |need: &TaskId| self.outcome_for_date(key.0, *need, date).is_some();
-        (rerun.needs.iter().all(is_met) || Defect::UnorderedRerun.is_planted()).then_some(rerun)
+        (rerun.needs.iter().all(is_met) || Bug::UnorderedRerun.is_planted()).then_some(rerun)
     }
 
     /// Must follow each change of a date's outcome, of its rerun, and of the steps that wait for it.

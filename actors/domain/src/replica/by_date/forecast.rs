@@ -197,7 +197,7 @@ impl<'a> Forecast<'a> {
             let ready =
                 needs.fold(Estimate::DONE, |ready, need| ready.then(ends[need].clone())).then(start.clone());
             let is_certain =
-                step.when != When::Failed && step.condition.is_empty() && step.extension.expression.is_none();
+                step.when != When::Failed && step.condition.is_empty() && step.options.expression.is_none();
             let own = match (open, step.wait()) {
                 (Some(open), _) => self.of_attempt(open, Some(planned)),
                 _ if !is_certain => ready,

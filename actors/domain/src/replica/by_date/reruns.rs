@@ -59,7 +59,7 @@ impl Replica {
                     RerunEntry { task: next, needs: [].into(), is_chained }
                 });
                 entry.is_chained |= is_chained && next != first;
-                entry.needs.extend(Some(task).filter(|_| next != first));
+                entry.needs.extend((next != first).then_some(task));
             }
         }
         let listed: BTreeSet<_> = entries.keys().copied().collect_tree();

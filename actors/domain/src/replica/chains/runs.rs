@@ -13,7 +13,7 @@ use crate::event::{EndedStep, RunEvent, RunOrigin, SkipReason};
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::footprint::{Tally, footprint};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::replica::accounts::{RUN_BYTES, VALUE_BYTES, size_of_value};
 use crate::replica::business_dates::dated_time;
 use crate::task::rules::After;
@@ -346,7 +346,7 @@ impl Chains {
     fn evaluate_step(&mut self, id: ExecutionId, task: TaskId) {
         let Some(run) = self.runs.get(&id) else { return };
         let tenant = run.tenant;
-        let forgotten = planted::has(Bug::ForgottenStep) && task.0.is_multiple_of(4);
+        let forgotten = Bug::ForgottenStep.is_planted() && task.0.is_multiple_of(4);
         let decided = run.cancelled || run.steps.contains_key(&task) || forgotten;
         if decided || !self.graph.is_member(tenant, run.begun_by, task) {
             return;
@@ -372,7 +372,7 @@ impl Chains {
     fn count(&mut self, task: TaskId, report: &OutcomeContext<'_>) {
         let key = (report.tenant, task);
         let Some(after) = self.graph.after(report.tenant, task) else { return };
-        if after.is_listed && planted::Defect::IgnoredListedAfter.is_planted() {
+        if after.is_listed && Bug::IgnoredListedAfter.is_planted() {
             return;
         }
         let causes = if after.condition == AfterCondition::AnyFailed {

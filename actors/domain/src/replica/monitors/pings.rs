@@ -14,7 +14,7 @@ use crate::monitor::{
     Expectation, MONITORS_PER_COMMAND_MAX, Monitor, MonitorEvent, MonitorRequest, MonitorRun, MonitorTimer,
     Ping, PingOutcome, RUNS_MAX, WORKER, decide,
 };
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
 use crate::task::state::{Phase, Task};
@@ -74,7 +74,7 @@ impl ApplyContext<'_> {
             })
         };
         match outcome {
-            PingOutcome::Started(_) if planted::has(Bug::RefusedPing) && run.is_some() => {
+            PingOutcome::Started(_) if Bug::RefusedPing.is_planted() && run.is_some() => {
                 return Err(Rejection::Outdated);
             }
             PingOutcome::Started(message) if may_start => {

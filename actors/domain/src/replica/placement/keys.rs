@@ -17,7 +17,7 @@ use super::waits::WaitsFor;
 use crate::execution::state::Execution;
 use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::rate::Rate;
 use crate::record::Hash;
 use crate::task::claims::PerKey;
@@ -112,7 +112,7 @@ impl TenantQueue {
 
     pub(super) fn change_running_of_key(&mut self, execution: &Execution, by: i32) {
         let Some((key, _)) = Key::of(execution) else { return };
-        let by = if by < 0 && planted::has(Bug::FreedKey) { i32::MIN } else { by };
+        let by = if by < 0 && Bug::FreedKey.is_planted() { i32::MIN } else { by };
         count(&mut self.keys.running, &key, by);
         self.recheck_key(key, None);
     }

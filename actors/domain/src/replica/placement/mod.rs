@@ -65,7 +65,7 @@ fn free_worker(workers: &Workers, requirement: &Requirement) -> Option<(NodeId, 
         .filter(|(_, worker)| worker.free() > 0 && worker.offers.satisfies(requirement))
         .max_by(|(left_key, left), (right_key, right)| {
             #[cfg(feature = "planted")]
-            if crate::planted::has(crate::planted::Bug::HashOrder) {
+            if crate::planted::Bug::HashOrder.is_planted() {
                 return hashed(left_key).cmp(&hashed(right_key));
             }
             left.free().cmp(&right.free()).then_with(|| right_key.cmp(left_key))

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::footprint::footprint;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::rate::Rate;
 use crate::timestamp::Timestamp;
 
@@ -70,7 +70,7 @@ impl RateWindow {
     pub(super) fn expire(&mut self, now: Timestamp) {
         let expired = self.expiries().take_while(|expiry| *expiry <= now).count();
         self.starts.drain(..expired);
-        if expired > 0 && planted::has(Bug::ForgottenStarts) {
+        if expired > 0 && Bug::ForgottenStarts.is_planted() {
             self.starts.clear();
         }
     }

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::image_matches;
 use crate::command::{Programs, WorkerCapabilities};
-use crate::extension::RequirementExtension;
 use crate::identifier::{ExecutionId, Incarnation, NodeId};
 use crate::task::rules::Requirement;
 use crate::task::script::may_be_program;
@@ -65,10 +64,8 @@ impl WorkerCapabilities {
             Requirement::Container(image, _) => {
                 self.images.iter().any(|pattern| image_matches(pattern, image))
             }
-            Requirement::Extension(RequirementExtension::Workspace(works, ..)) => {
-                works.iter().all(|work| self.satisfies(work))
-            }
-            Requirement::Extension(_) => self.satisfies(requirement.work()),
+            Requirement::Workspace { works, .. } => works.iter().all(|work| self.satisfies(work)),
+            Requirement::Scripts(..) | Requirement::Reboot(..) => self.satisfies(requirement.work()),
             Requirement::Host(..)
             | Requirement::Queue(_)
             | Requirement::Workflow { .. }

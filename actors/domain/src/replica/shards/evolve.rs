@@ -7,7 +7,7 @@ use super::{EXTRACTED, Transfer};
 use crate::collecting::CollectTree as _;
 use crate::event::Event;
 use crate::identifier::{ExecutionId, TenantId};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::{ChainHead, Record};
 use crate::replica::Replica;
 use crate::replica::placement::Condition;
@@ -106,7 +106,7 @@ impl Replica {
         let on_nodes =
             state.executions.values().filter(|open| open.grant().is_some_and(|it| it.of_node().is_some()));
         let mut attempts = on_nodes.map(|open| (open.id, DepartedAttempt::default())).collect_tree();
-        if planted::has(Bug::SourceKeepsFiring) {
+        if Bug::SourceKeepsFiring.is_planted() {
             attempts = [].into();
         } else {
             // The attempts on nodes continue, and keep their slots.

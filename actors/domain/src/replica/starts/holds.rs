@@ -14,7 +14,7 @@ use crate::event::{Event, PauseCause};
 use crate::execution::state::Execution;
 use crate::footprint::account;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::shards::Transfer;
@@ -111,11 +111,11 @@ impl Replica {
     }
 
     pub(in crate::replica) fn hold_on_task(&self, task: &Task, overrides: bool) -> Option<Hold> {
-        if self.is_held(task) && !Defect::IgnoredHold.is_planted() {
+        if self.is_held(task) && !Bug::IgnoredHold.is_planted() {
             return Some(Hold::Paused);
         }
         let (name, until) = self.closed_calendar(task).filter(|_| !overrides)?;
-        (!Defect::IgnoredCalendar.is_planted()).then(|| Hold::Calendar(name.clone(), until))
+        (!Bug::IgnoredCalendar.is_planted()).then(|| Hold::Calendar(name.clone(), until))
     }
 
     /// Why an open execution may not begin, or may not have its next attempt.
@@ -125,7 +125,7 @@ impl Replica {
         if open.awaits_retry() {
             let is_kept = self.supports(Capability::RetryRules)
                 && self.is_held(task()?)
-                && !Defect::UnheldRetry.is_planted()
+                && !Bug::UnheldRetry.is_planted()
                 && (!open.id.is_step() || self.workflow_run(open.run())?.has_implicit_steps());
             return is_kept.then_some(Hold::Paused);
         }

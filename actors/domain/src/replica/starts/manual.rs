@@ -8,10 +8,9 @@ use crate::codec::Since;
 use crate::command::Change;
 use crate::event::Event;
 use crate::execution::state::{Execution, Occurrence, Status};
-use crate::extension::AcceptedExtension;
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::limits::{PRIORITY_MAX, STARTS_PER_COMMAND_MAX};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::replica::backlog::job_occurrence;
 use crate::response::{Accepted, Rejection};
@@ -33,7 +32,7 @@ impl ApplyContext<'_> {
                 self.overriding(override_reason.as_ref(), &|step| {
                     let way = if jobs.len() == 1 { Way::Manual } else { Way::Bulk };
                     let started = step.start_jobs(*task, way, jobs)?;
-                    Ok(Accepted::Extension(AcceptedExtension::Started(started, Since)))
+                    Ok(Accepted::Started(started, Since))
                 })
             }
             StartRequest::Retry(reopening, reason) => {
@@ -152,7 +151,7 @@ impl ApplyContext<'_> {
         let mut joins = BTreeMap::new();
         let mut first_with_key = BTreeMap::new();
         for (position, job) in jobs.iter().enumerate() {
-            let Some(key) = job.key.as_ref().filter(|_| !Defect::IgnoredJobKey.is_planted()) else {
+            let Some(key) = job.key.as_ref().filter(|_| !Bug::IgnoredJobKey.is_planted()) else {
                 continue;
             };
             check_limit("bytes in a job's key", key.len(), KEY_BYTES_MAX)?;
@@ -247,7 +246,7 @@ fn start_of(job: &NewJob, way: Way, task: &Task, occurrence: Occurrence, at: Tim
     if let (Some(instant), Occurrence::Manual(backfill)) = (job.scheduled_at.map(|it| it.min(at)), occurrence)
     {
         start = Start::new(way, task, Occurrence::Backfill { backfill, instant }, instant);
-        start.binding_mut().extension.change(|options| options.is_catch_up = true);
+        start.binding_mut().options.change(|options| options.is_catch_up = true);
     }
     if let Some(original) = job.replaces {
         // It is the occurrence, moved to the present. It waits for its turn, because a skip would use the occurrence up.
@@ -264,7 +263,7 @@ fn start_of(job: &NewJob, way: Way, task: &Task, occurrence: Occurrence, at: Tim
         || job.hosts.is_some()
         || job.headers.is_some()
     {
-        start.binding_mut().extension.change(|options| {
+        start.binding_mut().options.change(|options| {
             options.key.clone_from(&job.key);
             options.hosts.clone_from(&job.hosts);
             options.headers.clone_from(&job.headers);

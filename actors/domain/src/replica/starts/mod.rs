@@ -23,9 +23,8 @@ use super::Replica;
 use super::apply::ApplyContext;
 use crate::capability::Capability;
 use crate::event::{Event, ReleaseCause, SkipReason};
-use crate::execution::binding::Binding;
+use crate::execution::binding::{Binding, StartOptions};
 use crate::execution::state::{Execution, Occurrence, Stage};
-use crate::extension::BindingExtension;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::Record;
 use crate::response::Rejection;
@@ -88,8 +87,8 @@ impl Start {
         Arc::make_mut(self.binding.get_or_insert_default())
     }
 
-    fn options(&self) -> &BindingExtension {
-        BindingExtension::of(self.binding.as_deref())
+    fn options(&self) -> &StartOptions {
+        StartOptions::of(self.binding.as_deref())
     }
 
     fn scheduled(self, task: &Task, held: bool) -> Event {

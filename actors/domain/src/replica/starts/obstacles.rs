@@ -5,7 +5,6 @@ use std::sync::Arc;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::SkipReason;
-use crate::extension::{RejectionExtension, SkipReasonExtension};
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
 use crate::memory::MemoryPressure;
 use crate::replica::Replica;
@@ -37,7 +36,7 @@ impl Obstacle {
             Self::Calendar(_, until) if until <= now => Rejection::Overdue { due: now },
             Self::Calendar(name, until) => StartRejection::Calendar(name, until).into(),
             Self::Quota(rejection) => *rejection,
-            Self::Memory(pressure) => Rejection::Extension(RejectionExtension::MemoryFull(pressure, Since)),
+            Self::Memory(pressure) => Rejection::MemoryFull(pressure, Since),
             Self::Backlog { limit } => {
                 Rejection::TooMany { what: "open executions of one task".into(), limit: limit as u64 }
             }
@@ -51,7 +50,7 @@ impl Obstacle {
             Self::OwnerDisabled => SkipReason::OwnerDisabled { since: Since },
             Self::Calendar(calendar, _) => SkipReason::Forbidden { calendar },
             Self::Quota(_) => SkipReason::QuotaReached { since: Since },
-            Self::Memory(_) => SkipReason::Extension(SkipReasonExtension::MemoryFull(Since)),
+            Self::Memory(_) => SkipReason::MemoryFull(Since),
             Self::Backlog { .. } => SkipReason::TooManyOpen,
         }
     }

@@ -12,7 +12,7 @@ use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Stage, Status};
 use crate::identifier::ExecutionId;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::backlog::LISTED_JOBS_MAX;
@@ -30,7 +30,7 @@ impl ApplyContext<'_> {
         let mut is_held = match self.must_wait(task, &start, &mut events) {
             Ok(must_wait) => must_wait,
             Err(_)
-                if Defect::UnrecordedSkip.is_planted()
+                if Bug::UnrecordedSkip.is_planted()
                     && start.way != Way::Schedule
                     && start.way != Way::Chain =>
             {
@@ -82,7 +82,7 @@ impl ApplyContext<'_> {
             Effect::Open => return Ok(options.is_exclusive),
             Effect::Policy
                 if !chains.is_backfill_step(start.occurrence) && !chains.is_dated(start.occurrence) => {}
-            _ => return Ok(!Defect::OverlappingCall.is_planted()),
+            _ => return Ok(!Bug::OverlappingCall.is_planted()),
         }
 
         // A job with another key does not do this one's work, so it is no reason to skip.
@@ -288,6 +288,6 @@ impl Replica {
 
     /// Whether an execution has a watermark, and so takes turns whatever its task has become.
     pub(super) fn is_serial_load(&self, open: &Execution) -> bool {
-        open.is_load() && self.supports(Capability::RetryRules) && !Defect::OverlappingLoads.is_planted()
+        open.is_load() && self.supports(Capability::RetryRules) && !Bug::OverlappingLoads.is_planted()
     }
 }

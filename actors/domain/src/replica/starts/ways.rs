@@ -10,10 +10,9 @@ use crate::event::{Event, GiveUpCause, SkipReason};
 use crate::execution::binding::Binding;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{Execution, Occurrence, Stage};
-use crate::extension::SkipReasonExtension;
 use crate::identifier::{CommandId, ExecutionId};
 use crate::json::Json;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::apply::ApplyContext;
 use crate::replica::backfills::Backfill;
 use crate::replica::backlog::LISTED_JOBS_MAX;
@@ -117,7 +116,7 @@ impl ApplyContext<'_> {
         let is_listening = match task.phase() {
             Phase::Active => true,
             Phase::Paused => {
-                self.replica.is_held(task) || is_recorded && !Defect::UnrecordedPausedEvent.is_planted()
+                self.replica.is_held(task) || is_recorded && !Bug::UnrecordedPausedEvent.is_planted()
             }
             Phase::Finished => false,
         };
@@ -140,7 +139,7 @@ impl ApplyContext<'_> {
         }
         match listens.evaluate(name, payload, at) {
             Ok(matched) => Some((matched?, None)),
-            Err(_) if Defect::IgnoredFilterError.is_planted() => None,
+            Err(_) if Bug::IgnoredFilterError.is_planted() => None,
             Err(error) => Some((error.position, Some(error.message))),
         }
     }
@@ -165,7 +164,7 @@ impl ApplyContext<'_> {
             && self.replica.is_step_closed(task, scheduled_at);
         match unmet {
             _ if is_closed => {
-                vec![start.skipped(task, SkipReason::Extension(SkipReasonExtension::Closed(Since)))]
+                vec![start.skipped(task, SkipReason::Closed(Since))]
             }
             Some(reason) => vec![start.skipped(task, reason)],
             // Its request has passed the rules of a manual start.
@@ -195,12 +194,12 @@ impl ApplyContext<'_> {
         }
         running.map(Backfill::next_role).unwrap_or_default().store(&mut start.binding);
         if way == Way::CatchUp {
-            start.binding_mut().extension.change(|options| options.is_catch_up = true);
+            start.binding_mut().options.change(|options| options.is_catch_up = true);
         }
         if task.definition.may_use(Capability::Scripts)
             && task.definition.open_definition().is_ok_and(|it| it.is_exclusive())
         {
-            start.binding_mut().extension.change(|options| options.is_exclusive = true);
+            start.binding_mut().options.change(|options| options.is_exclusive = true);
         }
         self.decide_start(task, start).into_events()
     }
@@ -213,9 +212,9 @@ impl ApplyContext<'_> {
         rerun.role.store(&mut start.binding);
 
         let binding = start.binding_mut();
-        binding.parameters = rerun.parameters.clone().filter(|_| !Defect::ForgottenValues.is_planted());
+        binding.parameters = rerun.parameters.clone().filter(|_| !Bug::ForgottenValues.is_planted());
         binding.requesters.insert(rerun.by.clone());
-        binding.extension.change(|options| {
+        binding.options.change(|options| {
             options.is_catch_up = true;
             options.hosts.clone_from(&rerun.hosts);
         });
@@ -259,7 +258,7 @@ impl ApplyContext<'_> {
         }
 
         binding.requesters.extend(self.replica.author_as_requester(whole, task));
-        binding.extension.change(|options| options.headers.clone_from(&whole.options().headers));
+        binding.options.change(|options| options.headers.clone_from(&whole.options().headers));
         let start =
             Start::new(Way::Call, task, Occurrence::Called { step, since: Since }, self.time_of_call(whole));
         self.place(task, Start { binding: Some(Arc::new(binding)), ..start })
@@ -296,7 +295,7 @@ impl ApplyContext<'_> {
             if is_requested {
                 binding.is_backlog = is_backlog;
             }
-            binding.extension.change(|options| {
+            binding.options.change(|options| {
                 options.delay = None;
                 options.override_reason = None;
             });
@@ -318,7 +317,7 @@ impl ApplyContext<'_> {
             && open.takes_turns()
             && !matches!(open.occurrence, Occurrence::Timer { .. })
             && !self.takes_turns_by_host(open)
-            && !Defect::OverlappingRetry.is_planted();
+            && !Bug::OverlappingRetry.is_planted();
         let follows_turn = match task.rules.overlap {
             Overlap::Allow => {
                 self.replica.is_serial_load(open) && self.rivals(task).any(|it| it.is_load() && is_ahead(it))

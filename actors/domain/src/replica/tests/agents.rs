@@ -220,7 +220,7 @@ fn a_kubernetes_job_is_bound_to_the_agent_that_got_it() {
 fn an_agent_gets_a_task_of_a_new_form_only_after_its_upgrade() {
     for hosts in [one(), named("a")] {
         let mut definition = on(hosts);
-        definition.extension.change(|extension| extension.has_env = true);
+        definition.has_env = true;
         let mut world = World::with_agents("a", &definition);
         world.run_patch();
         assert_eq!(world.busy_hosts(), "");

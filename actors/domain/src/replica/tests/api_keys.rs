@@ -3,7 +3,6 @@
 use super::*;
 use crate::capability::Capability;
 use crate::codec::Since;
-use crate::extension::RejectionExtension;
 use crate::limits::REPLACED_SECRETS_MAX;
 use crate::replica::api_keys::KeyRefusal;
 use crate::replica::security::StoredApiKey;
@@ -139,7 +138,7 @@ fn a_request_that_was_under_way_gives_a_disabled_user_no_key() {
     let mut world = family(VERSION);
     disable(&mut world, "ann", &[]).unwrap();
     for by in ["ann", "key:b"] {
-        let lost = Err(Rejection::Extension(RejectionExtension::LostAccess(by.into(), Since)));
+        let lost = Err(Rejection::LostAccess(by.into(), Since));
         assert_eq!(create(&mut world, by, "spare"), lost);
         assert_eq!(rotate(&mut world, by, "other", 2, 0), lost);
         assert_eq!(confirm(&mut world, by, &["b"]), lost);

@@ -1,7 +1,6 @@
 //! An instant that a calendar forbids is always skipped with that reason, and never counted as missed.
 
 use super::*;
-use crate::extension::CalendarExtension;
 use crate::schedule::calendar::{Calendar, CalendarMode};
 use crate::task::definition::MisfirePolicy;
 
@@ -9,12 +8,9 @@ const DAY: i64 = 86_400_000;
 
 fn calendar(days: &[&str]) -> Calendar {
     Calendar {
-        description: String::new(),
         mode: CalendarMode::Exclude,
-        timezone: None,
         days: days.iter().map(|days| days.parse().expect("days")).collect(),
-        windows: Vec::new(),
-        extension: CalendarExtension::default(),
+        ..Calendar::default()
     }
 }
 

@@ -4,9 +4,8 @@ use super::*;
 use crate::change::{ChangeEvent, SavedTask};
 use crate::codec::Since;
 use crate::command::{Change, TaskChange, TaskChanges};
-use crate::extension::BackfillExtension;
 use crate::replica::backfills::CatchUps;
-use crate::start::{NewJob, StartRequest};
+use crate::start::{BackfillValues, NewJob, StartRequest};
 use crate::task::state::PauseTerms;
 
 const OVERTAKEN: Result<Accepted, Rejection> = Err(Rejection::Overtaken { since: Since });
@@ -18,7 +17,7 @@ fn head(world: &World) -> u64 {
 fn catch_up(world: &mut World, task: TaskId, as_of: u64) -> Result<Accepted, Rejection> {
     let instants = vec![Timestamp(1_000), Timestamp(2_000)];
     world.client(
-        StartRequest::CatchUp { task, instants, concurrency: 1, as_of, values: BackfillExtension::default() }
+        StartRequest::CatchUp { task, instants, concurrency: 1, as_of, values: BackfillValues::default() }
             .into(),
     )
 }
@@ -138,7 +137,7 @@ fn of_two_requests_that_found_an_occurrence_open_only_the_first_is_accepted() {
     let at = Timestamp(1_000);
     let requests = |as_of| -> [Request; 3] {
         let jobs = vec![NewJob { scheduled_at: Some(at), as_of: Some(as_of), ..NewJob::default() }];
-        let values = BackfillExtension::default();
+        let values = BackfillValues::default();
         let date = crate::day::Day(0);
         [
             StartRequest::Run { task, jobs, override_reason: None }.into(),

@@ -4,21 +4,16 @@ use super::agents::{named, on};
 use super::*;
 use crate::agent::AgentRequest;
 use crate::codec::Since;
-use crate::extension::RequestExtension;
 use crate::incident::{NodeWatch, Tracker};
 use crate::task::state::PauseTerms;
 
 fn drain_until(world: &mut World, until: i64) {
     let terms = PauseTerms { until: Some(Timestamp(until)), reason: Some("new disk".into()) };
-    world
-        .client(Request::Extension(RequestExtension::DrainAgent("a".into(), terms, Since)))
-        .expect("drained");
+    world.client(Request::DrainAgent { name: "a".into(), terms, since: Since }).expect("drained");
 }
 
 fn end_drains(world: &mut World, now: i64) {
-    world
-        .scheduler(Request::Extension(RequestExtension::EndDrains(Timestamp(now), Since)))
-        .expect("accepted");
+    world.scheduler(Request::EndDrains(Timestamp(now), Since)).expect("accepted");
 }
 
 #[test]

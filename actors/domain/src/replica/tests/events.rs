@@ -7,9 +7,9 @@ use crate::capability::Capability;
 use crate::command::Reopening;
 use crate::event::SkipReason;
 use crate::execution::state::Occurrence;
-use crate::extension::TriggerExtension;
 use crate::limits::LISTENERS_PER_COMMAND_MAX;
 use crate::start::UnstartedCause;
+use crate::task::trigger::TriggerOptions;
 
 /// A trigger on `build.finished` with this filter.
 pub(super) fn on_finished(filter: &[(&str, &str)]) -> Trigger {
@@ -65,8 +65,8 @@ fn through_a_snapshot(world: &mut World) {
 fn listener_if(text: &str) -> Definition {
     let expression = crate::expression::Expression::parse(text, &["event"]).expect("valid");
     let mut definition = listener(&[]);
-    let trigger = TriggerExtension { filter: Some(expression), ..TriggerExtension::default() };
-    definition.extension.change(|extension| extension.triggers = vec![trigger]);
+    let trigger = TriggerOptions { filter: Some(expression), ..TriggerOptions::default() };
+    definition.trigger_options = vec![trigger];
     definition
 }
 

@@ -327,7 +327,7 @@ fn a_restored_attempt_waits_for_lost_after_and_each_restore_raises_the_tokens() 
 fn rebooting() -> World {
     let retry = Retry { max_attempts: 3, ..Retry::NONE };
     let mut definition = Definition { timeout: Span::seconds(100), retry, ..on(one()) };
-    definition.action.change_extension(|extension| extension.reboots = true);
+    definition.action.change_setup(|setup| setup.reboots = true);
     let mut world = World::with_instances("a", &definition);
     world.run_patch();
     assert_eq!(world.busy_hosts(), "", "the agent is too old");

@@ -11,11 +11,10 @@ use crate::codec::{CodecError, Since};
 use crate::deadline::Deadline;
 use crate::execution::failure::Failure;
 use crate::execution::state::{CancelCause, Occurrence, Status};
-use crate::extension::{BackfillExtension, RequestExtension};
 use crate::ledger::{Day, EXCEPTIONS_MAX, Entry, Key, Ledger, NoRows, Source, Standing, TaskDays, Verdict};
 use crate::monitor::{self, MonitorRequest, Ping, PingOutcome};
 use crate::record::{Hash, Record};
-use crate::start::StartRequest;
+use crate::start::{BackfillValues, StartRequest};
 use crate::task::definition::MisfirePolicy;
 use crate::task::state::PauseTerms;
 use crate::task::trigger::{AfterCondition, IfPast};
@@ -198,7 +197,7 @@ fn a_backfill_with_values_makes_up_for_nothing() {
     world.reach_day(1, &[task]);
     world.end_open(task, failure());
 
-    let values = BackfillExtension {
+    let values = BackfillValues {
         given: Some(Sealed::in_clear(br#"{"dry_run":true}"#.to_vec())),
         ..Default::default()
     };
@@ -291,8 +290,13 @@ fn an_automatic_pause_misses_occurrences_until_they_are_resolved() {
     world.reach_day(1, &[task]);
     world.end_open(task, failure());
     let resolve = |world: &mut World, day| {
-        let request = RequestExtension::Resolve(task, Timestamp(day * DAY), "copied manually".into(), Since);
-        world.client(Request::Extension(request)).expect("recorded");
+        let request = Request::Resolve {
+            task,
+            at: Timestamp(day * DAY),
+            reason: "copied manually".into(),
+            since: Since,
+        };
+        world.client(request).expect("recorded");
     };
     resolve(&mut world, 1);
     assert!(world.is_healthy(task));

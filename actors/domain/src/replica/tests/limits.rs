@@ -304,9 +304,8 @@ fn executions_that_need_the_same_two_pools_never_deadlock() {
 
 fn put_members(world: &mut World, capacity: u32, members: &str) -> Result<Accepted, Rejection> {
     let members = members.split_whitespace().map(Arc::from).collect();
-    let request =
-        crate::extension::RequestExtension::PutPool("staging".into(), capacity, members, crate::codec::Since);
-    world.client(Request::Extension(request))
+    let request = Request::PutPool { name: "staging".into(), capacity, members, since: crate::codec::Since };
+    world.client(request)
 }
 
 fn members_in_use(world: &World, id: u128) -> Vec<String> {
@@ -338,11 +337,11 @@ fn each_holder_of_a_pool_gets_a_member_of_its_own() {
 #[test]
 fn a_change_of_capacity_keeps_the_members_and_cannot_exceed_them() {
     let mut world = World::with_worker(8);
-    assert!(matches!(put_members(&mut world, 3, "a b"), Err(Rejection::Extension(_))));
+    assert!(matches!(put_members(&mut world, 3, "a b"), Err(Rejection::TooFewMembers { .. })));
     put_members(&mut world, 2, "a b").expect("accepted");
     put(&mut world, staging(), 1);
     let larger = world.client(Request::PutGate { gate: staging(), capacity: 3 });
-    assert!(matches!(larger, Err(Rejection::Extension(_))));
+    assert!(matches!(larger, Err(Rejection::TooFewMembers { .. })));
 
     task(&mut world, 1, &requesting(1), 2);
     assert_eq!(members_in_use(&world, 1), ["a"]);

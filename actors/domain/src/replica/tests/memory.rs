@@ -6,7 +6,6 @@ use super::*;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::SkipReason;
-use crate::extension::{RejectionExtension, RequestExtension, SkipReasonExtension};
 use crate::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW};
 use crate::memory::{MemoryRequest, MemorySettings};
 use crate::replica::memory_limits::OVERDRAWN_OPEN_MAX;
@@ -25,7 +24,7 @@ fn job() -> Definition {
 }
 
 fn submit(world: &mut World, request: MemoryRequest) -> Vec<&'static str> {
-    world.scheduler(Request::Extension(RequestExtension::Memory(request, Since))).expect("accepted");
+    world.scheduler(Request::Memory(request, Since)).expect("accepted");
     world.names()
 }
 
@@ -42,9 +41,7 @@ fn world_from(format: u8) -> World {
 fn fill(world: &mut World, tenant: &str) -> (usize, bool) {
     for started in 0..100 {
         let command = world.client_command(tenant, RUN);
-        if let Err(Rejection::Extension(RejectionExtension::MemoryFull(pressure, _))) =
-            world.apply(&command).outcome
-        {
+        if let Err(Rejection::MemoryFull(pressure, _)) = world.apply(&command).outcome {
             return (started, pressure.is_cluster);
         }
     }
@@ -93,19 +90,13 @@ fn a_full_account_refuses_new_work_until_its_work_has_drained() {
     assert!(!world.replica.needs_memory_review());
 
     assert_eq!(with_key(&mut world, RUN, "first", 1), first);
-    assert!(matches!(
-        with_key(&mut world, RUN, "later", 1).outcome,
-        Err(Rejection::Extension(RejectionExtension::MemoryFull(..)))
-    ));
+    assert!(matches!(with_key(&mut world, RUN, "later", 1).outcome, Err(Rejection::MemoryFull(..))));
     let usage = world.replica.memory_usage(None);
     world.client(Request::DeleteCalendar { name: "x".repeat(1_000).into() }).expect_err("unknown");
     assert_eq!(world.replica.memory_usage(None), usage);
     world.fire(JOB, 1_000_000, Some(1_001_000));
     assert_eq!(
-        world.count(|it| matches!(
-            it,
-            Event::TaskSkipped { reason: SkipReason::Extension(SkipReasonExtension::MemoryFull(_)), .. }
-        )),
+        world.count(|it| matches!(it, Event::TaskSkipped { reason: SkipReason::MemoryFull(_), .. })),
         1
     );
 
@@ -154,10 +145,7 @@ fn due_timers_of_a_full_account_fire_as_fast_as_their_executions_end() {
     };
     world.client(set(0..250)).expect("set");
     fill(&mut world, "acme");
-    assert!(matches!(
-        world.client(set(250..251)),
-        Err(Rejection::Extension(RejectionExtension::MemoryFull(..)))
-    ));
+    assert!(matches!(world.client(set(250..251)), Err(Rejection::MemoryFull(..))));
     world.client(set(0..1)).expect("a pending timer can be postponed");
 
     for _ in 0..4 {
@@ -228,7 +216,7 @@ fn the_names_of_a_narrowed_start_count_from_the_adoption_of_their_format() {
 
     world.adopt(Capability::CompleteAccounts.since());
     assert!(restored(&world.replica).memory_usage(None).executions > 10 * 100_000);
-    assert!(matches!(start(&mut world, 10), Err(Rejection::Extension(RejectionExtension::MemoryFull(..)))));
+    assert!(matches!(start(&mut world, 10), Err(Rejection::MemoryFull(..))));
 
     for open in world.open() {
         world.client(Request::CancelExecution { execution: open.id }).expect("cancelled");

@@ -5,7 +5,6 @@ use super::*;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::{TaskChange, TaskChanges};
-use crate::extension::RejectionExtension;
 use crate::limits::CREATES_PER_COMMAND_MAX;
 
 fn named(id: u128, name: &str) -> NewTask {
@@ -13,7 +12,7 @@ fn named(id: u128, name: &str) -> NewTask {
 }
 
 fn taken(name: &str, by: u128) -> Rejection {
-    Rejection::Extension(RejectionExtension::NameTaken(name.into(), TaskId(by), Since))
+    Rejection::NameTaken { name: name.into(), holder: TaskId(by), since: Since }
 }
 
 fn create(world: &mut World, tasks: Vec<NewTask>) -> Vec<Result<TaskId, Rejection>> {

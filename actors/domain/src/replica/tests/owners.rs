@@ -133,8 +133,8 @@ fn a_task_runs_again_under_a_new_owner() {
     let task = world.create(1, &definition(), None);
     set_disabled(&mut world, true);
     let mut give = |owner: &str, version| {
-        let request = crate::extension::RequestExtension::ChangeOwner(task, owner.into(), version, Since);
-        world.client(Request::Extension(request))
+        let request = Request::ChangeOwner { task, owner: owner.into(), version, since: Since };
+        world.client(request)
     };
 
     assert!(matches!(give("ann", 1), Err(Rejection::OwnerDisabled { .. })));

@@ -22,7 +22,7 @@ fn in_tokyo(definition: Definition) -> Definition {
 
 fn with_references(mut definition: Definition) -> Definition {
     let offsets = ZoneOffsets::of(LocalClock::of(&definition.trigger));
-    definition.extension.change(|extension| extension.offsets = Some(offsets));
+    definition.offsets = Some(offsets);
     definition
 }
 

@@ -5,14 +5,12 @@ use super::starts::{calling, enforce, hold, plan_freeze, reopening, set_quota};
 use super::*;
 use crate::codec::Since;
 use crate::execution::state::Stage;
-use crate::extension::BackfillExtension;
-use crate::extension::RequestExtension;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
 use crate::memory::MemoryRequest;
 use crate::replica::memory_limits::OVERDRAWN_OPEN_MAX;
 use crate::replica::starts::OPEN_MAX;
 use crate::security::SecurityRequest;
-use crate::start::{Effect, Rule, StartRequest, Way};
+use crate::start::{BackfillValues, Effect, Rule, StartRequest, Way};
 use crate::task::state::PauseTerms;
 use crate::task::trigger::AfterCondition;
 use crate::timer::{DueTime, NewTimer, OPEN_PER_TASK_MAX, TimerRequest};
@@ -84,7 +82,7 @@ impl Case {
                     instants,
                     concurrency: 1,
                     as_of: u64::MAX,
-                    values: BackfillExtension::default(),
+                    values: BackfillValues::default(),
                 }
                 .into(),
             ),
@@ -107,8 +105,8 @@ impl Case {
     }
 
     fn set_memory(&mut self, bytes: u64) {
-        let request = RequestExtension::Memory(MemoryRequest::Report(NodeId(1), Some(bytes)), Since);
-        self.world.scheduler(Request::Extension(request)).expect("accepted");
+        let request = Request::Memory(MemoryRequest::Report(NodeId(1), Some(bytes)), Since);
+        self.world.scheduler(request).expect("accepted");
     }
 
     fn fire_timers(&mut self) -> Result<Accepted, Rejection> {

@@ -5,7 +5,6 @@ use super::*;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::execution::state::{Occurrence, Stage};
-use crate::extension::AcceptedExtension;
 use crate::quota::{Quota, QuotaRequest};
 use crate::replica::placement::ConcurrencyLimit;
 use crate::schedule::calendar::{Calendar, CalendarMode};
@@ -31,14 +30,11 @@ pub(super) fn calling(task: TaskId, items: usize) -> Definition {
 /// Gives a definition an enforced calendar that forbids its schedule, and whose state is open.
 pub(super) fn enforce(world: &mut World, definition: &mut Definition) {
     let mut calendar = Calendar {
-        description: String::new(),
         mode: CalendarMode::Exclude,
-        timezone: None,
         days: vec!["01-01".parse().expect("a day")],
-        windows: Vec::new(),
-        extension: crate::extension::CalendarExtension::default(),
+        ..Calendar::default()
     };
-    calendar.extension.is_enforced = true;
+    calendar.is_enforced = true;
     world.client(Request::PutCalendar { name: "freeze".into(), calendar }).expect("put");
     plan_freeze(world, true, i64::MAX);
     definition.calendars.push("freeze".into());
@@ -105,7 +101,7 @@ fn start(
         override_reason: reason.map(Into::into),
     };
     match world.client(request.into())? {
-        Accepted::Extension(AcceptedExtension::Started(started, _)) => Ok(started),
+        Accepted::Started(started, _) => Ok(started),
         other => panic!("{other:?}"),
     }
 }
@@ -395,7 +391,7 @@ pub(super) fn replace(world: &mut World, definition: &Definition) {
 }
 
 fn lost_value(name: &str) -> Result<Accepted, Rejection> {
-    Err(Rejection::Extension(crate::extension::RejectionExtension::LostValue(name.into(), Since)))
+    Err(Rejection::LostValue(name.into(), Since))
 }
 
 #[test]
@@ -420,9 +416,7 @@ fn held_jobs_get_the_current_definition_with_their_values_or_none_does() {
     let mut world = world_of(&[declaring(&["a"], old)]);
     hold(&mut world, TASK);
     let job = run(&mut world, 1, NewJob::new(Some(Sealed::in_clear(r#"{"a":1}"#.into()))));
-    let redefine = |version| {
-        Request::Extension(crate::extension::RequestExtension::Redefine(TASK, version, vec![job], Since))
-    };
+    let redefine = |version| Request::Redefine { task: TASK, version, jobs: vec![job], since: Since };
 
     replace(&mut world, &declaring(&["b"], queued()));
     assert_eq!(world.client(redefine(2)), lost_value("a"));

@@ -4,7 +4,6 @@ use super::*;
 use crate::alert::AlertRequest;
 use crate::codec::Since;
 use crate::command::Idempotency;
-use crate::extension::CalendarExtension;
 use crate::legal_hold::{LegalHold, LegalHoldRequest};
 use crate::limits::{CREATES_PER_COMMAND_MAX, TENANT_TASKS_PER_COMMAND_MAX};
 use crate::notification::NotificationRequest;
@@ -43,14 +42,7 @@ pub(super) fn calendar() -> Calendar {
     let description = PLANTED.into();
     let mode = CalendarMode::Exclude;
     let timezone = None;
-    Calendar {
-        description,
-        mode,
-        timezone,
-        days: Vec::new(),
-        windows: Vec::new(),
-        extension: CalendarExtension::default(),
-    }
+    Calendar { description, mode, timezone, ..Calendar::default() }
 }
 
 pub(super) fn snapshot(replica: &Replica) -> Vec<u8> {

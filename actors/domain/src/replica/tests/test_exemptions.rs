@@ -19,7 +19,7 @@ fn quarantine(case: &str, until: i64) -> Request {
 }
 
 fn exemptions(world: &World) -> &Exemptions {
-    &world.task(TASK).activity.extension.exemptions
+    &world.task(TASK).activity.carryover.exemptions
 }
 
 #[test]

@@ -4,10 +4,10 @@ use super::events::event;
 use super::*;
 use crate::codec::Since;
 use crate::command::Change;
-use crate::extension::{BackfillExtension, TriggerExtension};
-use crate::start::StartRequest;
+use crate::start::{BackfillValues, StartRequest};
 use crate::task::parameters::Parameter;
 use crate::task::state::Phase;
+use crate::task::trigger::TriggerOptions;
 use crate::task::trigger_values::with_schedules;
 
 const TASK: TaskId = TaskId(1);
@@ -24,9 +24,7 @@ fn listed(max_runs: Option<u32>) -> World {
     definition.parameters.insert("n".into(), Parameter { schema: "{}".into(), default: None, from: None });
     for position in 0..5 {
         let parameters = Some(Sealed::in_clear(format!(r#"{{"n":{position}}}"#).into_bytes()));
-        definition
-            .extension
-            .change(|it| it.triggers.push(TriggerExtension { parameters, ..TriggerExtension::default() }));
+        definition.trigger_options.push(TriggerOptions { parameters, ..TriggerOptions::default() });
     }
 
     let mut world = World::with_worker(9);
@@ -73,7 +71,7 @@ fn a_backfill_has_the_values_of_each_schedule_unless_it_gives_its_own() {
     let plain = Request::Backfill { task: TASK, instants: instants(), concurrency: 1 };
     assert_eq!(values_after(&mut world, plain), "100");
 
-    let mut values = BackfillExtension::default();
+    let mut values = BackfillValues::default();
     let catch_up = StartRequest::CatchUp {
         task: TASK,
         instants: instants(),

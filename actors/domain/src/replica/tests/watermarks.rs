@@ -19,7 +19,7 @@ fn loaded_with(schema: &str) -> World {
         from: Some("/previous/result/last".into()),
     };
     definition.parameters.insert("since".into(), since);
-    definition.extension.change(|extension| extension.reads_previous = true);
+    definition.reads_previous = true;
 
     let mut world = World::with_worker(4);
     world.create(TASK.0, &definition, None);

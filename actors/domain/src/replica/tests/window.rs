@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::command::Idempotency;
-use crate::extension::CalendarExtension;
 use crate::limits::{COMMAND_WINDOW, CREATES_PER_COMMAND_MAX, WINDOW_TICK};
 use crate::replica::placement::ConcurrencyLimit;
 use crate::schedule::calendar::{Calendar, CalendarMode};
@@ -159,14 +158,7 @@ fn a_bulk_that_meets_an_existing_task_creates_nothing() {
 fn resources_of_a_committed_bulk_stay_until_it_is_created() {
     let mut world = World::new();
     let gate = ConcurrencyLimit::Pool("staging".into());
-    let calendar = Calendar {
-        description: String::new(),
-        mode: CalendarMode::Exclude,
-        timezone: None,
-        days: Vec::new(),
-        windows: Vec::new(),
-        extension: CalendarExtension::default(),
-    };
+    let calendar = Calendar { mode: CalendarMode::Exclude, ..Calendar::default() };
     world.client(Request::PutGate { gate: gate.clone(), capacity: 4 }).expect("put");
     world.client(Request::PutCalendar { name: "quiet".into(), calendar }).expect("put");
     let demanding = Definition {

@@ -324,13 +324,13 @@ fn a_retry_that_keeps_steps_never_continues_on_another_member() {
     for (steps, expected) in [(vec![kept(0, Status::Succeeded)], "prepare"), (Vec::new(), "prepare prepare")]
     {
         let mut world = World::with_worker(10);
-        let pool = crate::extension::RequestExtension::PutPool(
-            "staging".into(),
-            2,
-            vec!["a".into(), "b".into()],
-            Since,
-        );
-        world.client(Request::Extension(pool)).expect("a pool");
+        let pool = Request::PutPool {
+            name: "staging".into(),
+            capacity: 2,
+            members: vec!["a".into(), "b".into()],
+            since: Since,
+        };
+        world.client(pool).expect("a pool");
         let definition = Definition {
             resources: [("staging".into(), 1)].into(),
             overlap: Overlap::Allow,

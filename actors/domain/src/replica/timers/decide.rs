@@ -6,7 +6,7 @@ use crate::codec::Since;
 use crate::event::{Event, SkipReason};
 use crate::identifier::{TaskId, TenantId};
 use crate::limits::FIRES_PER_COMMAND_MAX;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::Record;
 use crate::replica::Replica;
 use crate::replica::apply::{ApplyContext, check_limit};
@@ -116,7 +116,7 @@ impl ApplyContext<'_> {
                 DueTime::At(at) => at.max(self.at),
                 DueTime::In(delay) => self.at.plus(delay),
             };
-            let max_delay = max_delay.filter(|_| !planted::has(Bug::EndlessDebounce));
+            let max_delay = max_delay.filter(|_| !Bug::EndlessDebounce.is_planted());
             let at = max_delay.map_or(wanted, |delay| wanted.min(first_set_at.plus(delay)));
             self.record(
                 self.tenant,

@@ -11,7 +11,7 @@ use super::Replica;
 use crate::execution::state::{Execution, Occurrence};
 use crate::footprint::{Counted, Tally, account};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::Record;
 use crate::replica::shards::Transfer;
 use crate::start::Way;
@@ -162,7 +162,7 @@ impl Replica {
     pub(super) fn evolve_timer(&mut self, record: &Record, event: &TimerEvent) {
         let header = &record.header;
         self.timers.change((header.tenant, event.task()), |pending| match event {
-            TimerEvent::Set { replaces: Some(_), .. } if planted::has(Bug::KeptReplacedTimer) => {}
+            TimerEvent::Set { replaces: Some(_), .. } if Bug::KeptReplacedTimer.is_planted() => {}
             TimerEvent::Set { key, at, parameters, replaces, .. } => {
                 let replaced = replaces.and_then(|_| pending.remove(key));
                 let first_set_at = replaced.map_or(header.at, |timer| timer.first_set_at());
@@ -172,7 +172,7 @@ impl Replica {
                     pending.insert(&timer);
                 }
             }
-            TimerEvent::Cancelled { .. } if planted::has(Bug::KeptCancelledTimer) => {}
+            TimerEvent::Cancelled { .. } if Bug::KeptCancelledTimer.is_planted() => {}
             TimerEvent::Cancelled { key, .. } => drop(pending.remove(key)),
         });
     }

@@ -16,12 +16,9 @@ fn at(text: &str) -> Timestamp {
 
 fn calendar(days: &str) -> Calendar {
     Calendar {
-        description: String::new(),
         mode: CalendarMode::Exclude,
-        timezone: None,
         days: days.split_whitespace().map(|days| days.parse().expect("days")).collect(),
-        windows: Vec::new(),
-        extension: Default::default(),
+        ..Calendar::default()
     }
 }
 

@@ -3,7 +3,6 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::extension::CalendarExtension;
 use crate::identifier::TenantId;
 use crate::schedule::calendar::CalendarMode;
 use crate::sparse_box::SparseBox;
@@ -62,12 +61,9 @@ fn task(number: u128, definition: &Definition, settled: Timestamp) -> Task {
 /// The calendars that a definition names: all of them forbid week-ends.
 fn named(definition: &Definition) -> Vec<Arc<Calendar>> {
     let weekends = Calendar {
-        description: String::new(),
         mode: CalendarMode::Exclude,
-        timezone: None,
-        days: Vec::new(),
         windows: vec!["Sat 00:00-Mon 00:00".parse().expect("a window")],
-        extension: CalendarExtension::default(),
+        ..Calendar::default()
     };
     definition.calendars.iter().map(|_| Arc::new(weekends.clone())).collect()
 }

@@ -75,7 +75,7 @@ async fn accept_socks(stream: &mut TcpStream) {
 async fn a_kubeconfig_may_have_wrapped_base64_a_server_name_and_a_socks_proxy() {
     let issued = rcgen::generate_simple_self_signed(["right.invalid".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(issued.signing_key.serialize_der());
-    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let config = rustls::ServerConfig::builder_with_provider(escapement_security::tls_provider());
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = config.with_single_cert(vec![issued.cert.der().clone()], key.into()).unwrap();
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));

@@ -7,7 +7,7 @@ use actix_web::HttpResponse;
 use escapement_actors::host_samples::HostSample;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_responses::List;
-use escapement_responses::agents::{Agent, AgentExtension};
+use escapement_responses::agents::Agent;
 use escapement_service::Caller;
 use escapement_service::agents::AgentView;
 use escapement_service::agents::input::{WantedAgentLabels, WantedDrain, agent_labels, drain_terms};
@@ -19,34 +19,24 @@ use crate::request::{Call, Content};
 
 type HandlerResult = Result<HttpResponse, Problem>;
 
-#[derive(serde::Serialize)]
-struct ExtendedAgent {
-    #[serde(flatten)]
-    agent: Agent,
-    #[serde(flatten)]
-    extension: AgentExtension,
-}
-
-impl ExtendedAgent {
-    fn with_sample(mut self, samples: &BTreeMap<Arc<str>, HostSample>) -> Self {
-        if let Some(sample) = samples.get(self.agent.name.as_str()) {
-            self.extension.load = sample.load;
-            self.extension.memory_free_bytes = sample.memory_free;
-            self.extension.disk_free_bytes = sample.disk_free;
-        }
-        self
+fn agent_response(call: &Call, caller: &Caller, view: AgentView) -> Agent {
+    let terms = call.service.agent_service().drain_terms(caller, &view.name);
+    let problems = call.service.agent_service().problems(caller, &view.name);
+    Agent {
+        problems: problems.into_iter().map(|it| (it.kind.to_owned(), it.detail)).collect_tree(),
+        drained_until: terms.until.map(|until| until.to_string()),
+        drain_reason: terms.reason.map(|reason| reason.to_string()),
+        ..view.into()
     }
 }
 
-fn agent_response(call: &Call, caller: &Caller, view: AgentView) -> ExtendedAgent {
-    let terms = call.service.agent_service().drain_terms(caller, &view.name);
-    let mut extension = AgentExtension::default();
-    extension.drained_until = terms.until.map(|until| until.to_string());
-    extension.drain_reason = terms.reason.map(|reason| reason.to_string());
-
-    let problems = call.service.agent_service().problems(caller, &view.name);
-    let problems = problems.into_iter().map(|it| (it.kind.to_owned(), it.detail)).collect_tree();
-    ExtendedAgent { agent: Agent { problems, ..view.into() }, extension }
+fn with_sample(mut agent: Agent, samples: &BTreeMap<Arc<str>, HostSample>) -> Agent {
+    if let Some(sample) = samples.get(agent.name.as_str()) {
+        agent.load = sample.load;
+        agent.memory_free_bytes = sample.memory_free;
+        agent.disk_free_bytes = sample.disk_free;
+    }
+    agent
 }
 
 /// Lists agents, and the nodes that are hosts, by name.
@@ -63,7 +53,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let agents = call.service.agent_service().agents(&caller).await?;
     let samples = call.service.agent_service().samples(&caller).await;
     let page = page.of(agents, |agent| agent.name.to_string());
-    Ok(HttpResponse::Ok().json(page.map(|view| agent_response(&call, &caller, view).with_sample(&samples))))
+    Ok(HttpResponse::Ok().json(page.map(|view| with_sample(agent_response(&call, &caller, view), &samples))))
 }
 
 /// Returns an agent, or a node that is a host.
@@ -81,7 +71,7 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     parameters.finish()?;
     let view = call.service.agent_service().agent(&caller, call.segment("name")).await?;
     let samples = call.service.agent_service().samples(&caller).await;
-    Ok(HttpResponse::Ok().json(agent_response(&call, &caller, view).with_sample(&samples)))
+    Ok(HttpResponse::Ok().json(with_sample(agent_response(&call, &caller, view), &samples)))
 }
 
 /// Drains an agent: it finishes its current attempts and takes no new ones.

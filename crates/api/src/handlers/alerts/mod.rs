@@ -3,8 +3,8 @@
 use actix_web::HttpResponse;
 use escapement_domain::timestamp::Span;
 use escapement_responses::List;
-use escapement_responses::alerts::{Alert, AlertTrial, ExtendedAlert};
-use escapement_service::alerts::input::{AlertDefinition, any_alert};
+use escapement_responses::alerts::{Alert, AlertTrial};
+use escapement_service::alerts::input::{AlertDefinition, alert_rule};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
@@ -35,12 +35,11 @@ type HandlerResult = Result<HttpResponse, Problem>;
 pub(crate) async fn put(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
-    let rule = any_alert(node).map_err(Problem::invalid)?;
+    let rule = alert_rule(node).map_err(Problem::invalid)?;
     let caller = call.writer(Some(node))?;
-    let (view, is_new) =
-        call.service.alert_service().put_any_alert(&caller, call.segment("name"), rule).await?;
+    let (view, is_new) = call.service.alert_service().put_alert(&caller, call.segment("name"), rule).await?;
     let location = format!("/api/alerts/{}", view.name);
-    Ok(put_response(is_new, location).json(ExtendedAlert::from(view)))
+    Ok(put_response(is_new, location).json(Alert::from(view)))
 }
 
 /// Lists alert rules by name, each with its active alerts.
@@ -54,8 +53,8 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     let page = Listing::new("alerts", caller.tenant()).page(&mut parameters);
     parameters.finish()?;
-    let found = call.service.alert_service().any_alerts(&caller).await?;
-    Ok(HttpResponse::Ok().json(page.of(found, |alert| alert.name.to_string()).map(ExtendedAlert::from)))
+    let found = call.service.alert_service().alerts(&caller).await?;
+    Ok(HttpResponse::Ok().json(page.of(found, |alert| alert.name.to_string()).map(Alert::from)))
 }
 
 /// Returns an alert rule.
@@ -71,9 +70,8 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
-    Ok(HttpResponse::Ok().json(ExtendedAlert::from(
-        call.service.alert_service().any_alert(&caller, call.segment("name")).await?,
-    )))
+    Ok(HttpResponse::Ok()
+        .json(Alert::from(call.service.alert_service().alert(&caller, call.segment("name")).await?)))
 }
 
 /// Deletes an alert rule.
@@ -120,9 +118,9 @@ pub(crate) async fn test(call: Call, body: Content) -> HandlerResult {
     let node = call.content(&body)?;
     let caller = call.writer(node)?;
     let rule = match node {
-        Some(node) => any_alert(node).map_err(Problem::invalid)?,
-        None => call.service.alert_service().any_alert(&caller, call.segment("name")).await?.rule,
+        Some(node) => alert_rule(node).map_err(Problem::invalid)?,
+        None => call.service.alert_service().alert(&caller, call.segment("name")).await?.rule,
     };
-    let found = call.service.alert_service().try_any_alert(&caller, &rule, (from, to)).await?;
+    let found = call.service.alert_service().try_alert(&caller, &rule, (from, to)).await?;
     Ok(HttpResponse::Ok().json(AlertTrial::of(from, to, found)))
 }

@@ -6,13 +6,12 @@ pub(crate) mod system;
 use actix_web::http::header::LOCATION;
 use actix_web::{HttpResponse, web};
 use escapement_domain::identifier::NodeId;
-use escapement_responses::cluster::{Cluster, DiskExtension, NodeHandover, ReloadedConfiguration};
+use escapement_responses::cluster::{Cluster, NodeHandover, ReloadedConfiguration};
 use escapement_responses::problem::Subcode;
 use escapement_responses::secrets::MasterKeyRotation;
 use escapement_service::ServiceError;
 use escapement_service::cluster::input::{NewNode, Successor, new_node, successor};
 use escapement_service::shards::SweepCursor;
-use serde_json::{Value, json};
 
 use crate::openapi::parameters::IdempotencyKey;
 use crate::problem::Problem;
@@ -31,20 +30,17 @@ pub(crate) async fn status(call: Call) -> HandlerResult {
     parameters.finish()?;
     let ((status, keys), disks) = futures::try_join!(
         call.service.secret_service().cluster_status_with_keys(&caller),
-        call.service.cluster_service().disk_extensions(&caller)
+        call.service.cluster_service().other_disk_use(&caller)
     )?;
 
-    let cluster = Cluster::from(status).with_master_keys(&keys);
-    let mut body = json!(cluster);
-    for (position, node) in cluster.nodes.iter().enumerate() {
-        if let Some(used) = disks.get(&NodeId(node.id))
-            && let Value::Object(later) = json!(DiskExtension::from(*used))
-            && let Value::Object(disk) = &mut body["nodes"][position]["disk"]
-        {
-            disk.extend(later);
+    let mut cluster = Cluster::from(status).with_master_keys(&keys);
+    for node in &mut cluster.nodes {
+        if let Some((disk, used)) = node.disk.as_mut().zip(disks.get(&NodeId(node.id))) {
+            disk.workspaces = Some(used.workspaces);
+            disk.other = Some(used.other);
         }
     }
-    Ok(HttpResponse::Ok().json(body))
+    Ok(HttpResponse::Ok().json(cluster))
 }
 
 /// Adds a node as a learner, which receives the log but does not vote. Promote it once it has caught up.

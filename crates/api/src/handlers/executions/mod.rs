@@ -21,12 +21,11 @@ use escapement_responses::List;
 use escapement_responses::audit::event::ServerSentEvent;
 use escapement_responses::causes::FailureCause;
 use escapement_responses::delays::DelayExplanation;
-use escapement_responses::execution_extension::ExtendedExecution;
 use escapement_responses::executions::{Counts, Execution, LogLine, Status, Worker};
 use escapement_service::executions::corrections::RetryCorrection;
 use escapement_service::executions::ending::WAIT_MAX;
 use escapement_service::executions::overrides::{CalendarOverride, ExecutionRetry};
-use escapement_service::executions::service::{LogQuery, OpenExecutionState};
+use escapement_service::executions::service::LogQuery;
 use escapement_service::limits::gate_input::{ExecutionChange, priority};
 use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow, OutputCursor};
 use escapement_service::{Caller, Consistency};
@@ -193,8 +192,8 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
 
     let mut response = summarized_response(&call, &caller, &row).await?;
     if let Some(usage) = call.service.agent_service().usage_now(&row).await {
-        response.extension.running_cpu_seconds = Some(usage.cpu_ms as f64 / 1_000.0);
-        response.extension.running_memory_bytes = Some(usage.memory_bytes);
+        response.running_cpu_seconds = Some(usage.cpu_ms as f64 / 1_000.0);
+        response.running_memory_bytes = Some(usage.memory_bytes);
     }
     Ok(HttpResponse::Ok().json(response))
 }
@@ -248,10 +247,10 @@ pub(crate) async fn change(call: Call, body: Content) -> HandlerResult {
 }
 
 /// Converts an execution, adding what it is currently waiting for.
-pub(crate) fn execution_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> ExtendedExecution {
+pub(crate) fn execution_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> Execution {
     let task_name = call.service.access_service().visible_name(caller, row.task);
     let open = call.service.execution_service().standing(caller, row.id);
-    Execution::of(row, call.service.names_for(caller), task_name, open).extended(row)
+    Execution::of(row, call.service.names_for(caller), task_name, open).with_options(row)
 }
 
 /// As [`execution_response`], with the steps of successful runs that did not succeed, and the names of deleted tasks.
@@ -259,19 +258,18 @@ async fn summarized_responses(
     call: &Call,
     caller: &Caller,
     rows: &[Arc<ExecutionRow>],
-) -> Result<Vec<ExtendedExecution>, Problem> {
+) -> Result<Vec<Execution>, Problem> {
     let summaries = call.service.workflow_service().step_summaries(caller, rows).await?;
     let mut responses = Vec::with_capacity(rows.len());
     let mut deleted_names = BTreeMap::new();
     for (row, summary) in rows.iter().zip(summaries) {
         let mut response = execution_response(call, caller, row);
-        response.extension.skipped_steps = summary.skipped;
-        response.extension.failed_steps = summary.failed;
-        response.extension.missing_watermarks = summary.missing_watermarks;
-        if response.execution.task_name.is_none() {
+        response.skipped_steps = summary.skipped;
+        response.failed_steps = summary.failed;
+        response.missing_watermarks = summary.missing_watermarks;
+        if response.task_name.is_none() {
             let look_up = || call.service.task_service().visible_name_of_deleted(caller, row.task);
-            response.extension.deleted_task_name =
-                deleted_names.entry(row.task).or_insert_with(look_up).clone();
+            response.deleted_task_name = deleted_names.entry(row.task).or_insert_with(look_up).clone();
             tokio::task::coop::consume_budget().await;
         }
         responses.push(response);
@@ -284,26 +282,20 @@ pub(crate) async fn summarized_response(
     call: &Call,
     caller: &Caller,
     row: &Arc<ExecutionRow>,
-) -> Result<ExtendedExecution, Problem> {
+) -> Result<Execution, Problem> {
     Ok(summarized_responses(call, caller, std::slice::from_ref(row)).await?.swap_remove(0))
 }
 
 /// As [`execution_response`], for the worker that has leased the execution.
-pub(crate) fn job_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> ExtendedExecution {
-    let (task_name, open) = job_details(call, caller, row);
-    Execution::of(row, call.service.names_for(caller), task_name, open).extended(row)
+pub(crate) fn job_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> Execution {
+    leased_execution(call, caller, row).with_options(row)
 }
 
-/// The name of a leased job's task and its queue state, from the replicated state.
-pub(crate) fn job_details(
-    call: &Call,
-    caller: &Caller,
-    row: &ExecutionRow,
-) -> (Option<String>, Option<OpenExecutionState>) {
-    (
-        call.service.names_for(caller).of_leased_job(row.task),
-        call.service.execution_service().standing(caller, row.id),
-    )
+/// Converts the execution of a lease. The name of its task and its queue state come from the replicated state.
+pub(crate) fn leased_execution(call: &Call, caller: &Caller, row: &ExecutionRow) -> Execution {
+    let names = call.service.names_for(caller);
+    let task_name = names.of_leased_job(row.task);
+    Execution::of(row, names, task_name, call.service.execution_service().standing(caller, row.id))
 }
 
 /// Lists the output of an execution's attempts. With `follow`, the response is a stream of server-sent
@@ -421,7 +413,7 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
 
     let service = call.service.overriding_calendars(&caller, reason.as_deref()).await?;
     let service = service.correcting(correction).await?;
-    let row = service.execution_service().retry_execution_with(&caller, call.execution()?, is_forced).await?;
+    let row = service.execution_service().retry_execution(&caller, call.execution()?, is_forced).await?;
     let row = await_end(&call, &caller, row, wait).await;
     let location = format!("/api/executions/{}", row.id);
     Ok(HttpResponse::Accepted()

@@ -3,8 +3,8 @@
 use actix_web::HttpResponse;
 use escapement_formats::json::ValidationError;
 use escapement_responses::List;
-use escapement_responses::limits::gate::{Breaker, Queue};
-use escapement_responses::limits::queue::ExtendedQueue;
+use escapement_responses::limits::gate::Breaker;
+use escapement_responses::limits::queue::Queue;
 use escapement_service::limits::gate_input::{BreakerChange, breaker_state, queue, target};
 
 use crate::cursor::Listing;
@@ -100,7 +100,7 @@ pub(crate) async fn queues(call: Call) -> HandlerResult {
     let mut queues = call.service.limit_service().all_queue_metrics(&caller).await?;
     queues.retain(|queue| wants_all || queue.is_in_use());
     let queues = page.of(queues, |queue| queue.name.to_string());
-    Ok(HttpResponse::Ok().json(queues.map(|queue| ExtendedQueue::new(&queue, None, call.service.now()))))
+    Ok(HttpResponse::Ok().json(queues.map(|queue| Queue::new(&queue, None, call.service.now()))))
 }
 
 /// Returns a queue. An unknown queue is reported as empty.
@@ -125,7 +125,7 @@ pub(crate) async fn queue_of(call: Call) -> HandlerResult {
 
     let details = if wants_details { Some(queue_details(&call, &caller, &name, false).await?) } else { None };
     let metrics = call.service.limit_service().queue_metrics(&caller, &name).await?;
-    Ok(HttpResponse::Ok().json(ExtendedQueue::new(&metrics, details.as_ref(), call.service.now())))
+    Ok(HttpResponse::Ok().json(Queue::new(&metrics, details.as_ref(), call.service.now())))
 }
 
 /// Pauses a queue: no new leases are granted, and workers finish what they hold.

@@ -4,9 +4,9 @@ use actix_web::HttpResponse;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_formats::json::read;
 use escapement_responses::List;
-use escapement_responses::limits::gate::{ExtendedPool, Limit, Pool};
+use escapement_responses::limits::gate::{Limit, Pool, PoolCapacity};
 use escapement_service::GateKind;
-use escapement_service::limits::gate_input::{LimitCapacity, PoolCapacity, limit, pool};
+use escapement_service::limits::gate_input::{LimitCapacity, limit, pool};
 use escapement_service::limits::pools::pool_definition;
 
 use crate::cursor::Listing;
@@ -41,7 +41,7 @@ pub(crate) async fn put_pool(call: Call, body: Content) -> HandlerResult {
     let definition = pool_definition(node).map_err(Problem::invalid)?;
     let (view, new) = call.service.limit_service().put_pool(&caller, &name, definition).await?;
     let location = format!("/api/pools/{}", call.segment("name"));
-    Ok(put_response(new, location).json(ExtendedPool::of(&call.service, &caller, view)))
+    Ok(put_response(new, location).json(Pool::of(&call.service, &caller, view)))
 }
 
 /// Lists pools by name.
@@ -60,7 +60,7 @@ pub(crate) async fn list_pools(call: Call) -> HandlerResult {
         ConcurrencyLimit::Pool(name) => name.to_string(),
         ConcurrencyLimit::Label(_) | ConcurrencyLimit::Queue(_) | ConcurrencyLimit::Tenant => String::new(),
     });
-    Ok(HttpResponse::Ok().json(pools.map(|view| ExtendedPool::of(&call.service, &caller, view))))
+    Ok(HttpResponse::Ok().json(pools.map(|view| Pool::of(&call.service, &caller, view))))
 }
 
 /// Returns a pool, with its holders and waiting executions.
@@ -81,7 +81,7 @@ pub(crate) async fn get_pool(call: Call) -> HandlerResult {
         .limit_service()
         .gate(&caller, &ConcurrencyLimit::Pool(call.text_segment("name").into()))
         .await?;
-    Ok(HttpResponse::Ok().json(ExtendedPool::of(&call.service, &caller, view)))
+    Ok(HttpResponse::Ok().json(Pool::of(&call.service, &caller, view)))
 }
 
 /// Deletes a pool that no task references.

@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use escapement_responses::List;
-use escapement_responses::holds::CalendarWithState;
+use escapement_responses::holds::CalendarState;
 use escapement_responses::schedules::calendar::Calendar;
 use escapement_service::schedules::calendar_input::{CalendarBody, calendar};
 use escapement_service::{CalendarView, Caller};
@@ -15,8 +15,9 @@ use crate::request::{Call, Content};
 
 type HandlerResult = Result<HttpResponse, Problem>;
 
-fn response(call: &Call, caller: &Caller, view: &CalendarView) -> CalendarWithState<Calendar<CalendarBody>> {
-    CalendarWithState::new(call.service.schedule_service().calendar_state(caller, view), Calendar::of(view))
+fn response(call: &Call, caller: &Caller, view: &CalendarView) -> Calendar {
+    let state = call.service.schedule_service().calendar_state(caller, view);
+    Calendar { state: state.map(CalendarState::from), ..Calendar::of(view) }
 }
 
 /// Creates or replaces a calendar. Tasks that reference it are rescheduled immediately.

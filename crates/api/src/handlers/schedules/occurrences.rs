@@ -72,7 +72,7 @@ pub(crate) async fn backfill(call: Call, body: Content) -> HandlerResult {
     let id = call.task()?;
     let range = backfill_range(node, call.service.now()).map_err(Problem::invalid)?;
     let started =
-        call.service.schedule_service().backfill_with(&caller, id, range, node.field("parameters")).await?;
+        call.service.schedule_service().backfill(&caller, id, range, node.field("parameters")).await?;
     Ok(HttpResponse::Ok().json(Backfill::from(started)))
 }
 

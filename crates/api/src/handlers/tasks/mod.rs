@@ -21,7 +21,7 @@ use escapement_domain::words::Words as _;
 use escapement_responses::List;
 use escapement_responses::audit::event::Event;
 use escapement_responses::executions::Execution;
-use escapement_responses::holds::TaskWithHold;
+use escapement_responses::holds::TaskHold;
 use escapement_responses::schedules::explanation::{Explanation, Fires};
 use escapement_responses::tasks::task::{Task, UpcomingFire};
 use escapement_responses::workers::StartedExecutions;
@@ -47,21 +47,22 @@ const TASK_BYTES: usize = 1_536;
 
 pub(crate) type HandlerResult = Result<HttpResponse, Problem>;
 
-fn with_hold(call: &Call, task: TaskView) -> TaskWithHold<Task> {
-    TaskWithHold::new(call.service.task_service().hold(&task), task.into())
+fn with_hold(call: &Call, task: TaskView) -> Task {
+    Task { hold: call.service.task_service().hold(&task).map(TaskHold::from), ..task.into() }
 }
 
 /// Adds to each task the verdict that makes it unhealthy, and why it cannot run. Tasks stay readable while the ledger is not.
-fn with_verdicts(call: &Call, caller: &Caller, tasks: Vec<TaskView>) -> Vec<TaskWithHold<Task>> {
+fn with_verdicts(call: &Call, caller: &Caller, tasks: Vec<TaskView>) -> Vec<Task> {
     let ids = Vec::from_iter(tasks.iter().map(|task| task.id));
     let standings = call.service.ledger_service().standings(caller.tenant(), &ids).unwrap_or_default();
     let shown = |task: TaskView| {
         let problem = standings.get(&task.id).and_then(|standing| standing.problem());
         let cannot_run = call.service.problem_service().why_task_cannot_run(caller, task.id);
-        let mut shown = with_hold(call, task);
-        shown.cannot_run = cannot_run;
-        shown.verdict = problem.map(|entry| entry.verdict().name().into());
-        shown
+        Task {
+            cannot_run,
+            verdict: problem.map(|entry| entry.verdict().name().into()),
+            ..with_hold(call, task)
+        }
     };
     tasks.into_iter().map(shown).collect()
 }
@@ -79,11 +80,8 @@ pub(crate) fn task_response(
     respond_with_task(response, &with_hold(call, task))
 }
 
-fn respond_with_task(
-    mut response: actix_web::HttpResponseBuilder,
-    shown: &TaskWithHold<Task>,
-) -> HttpResponse {
-    response.insert_header((ETAG, format!("\"{}\"", shown.task.version))).content_type(ContentType::json());
+fn respond_with_task(mut response: actix_web::HttpResponseBuilder, shown: &Task) -> HttpResponse {
+    response.insert_header((ETAG, format!("\"{}\"", shown.version))).content_type(ContentType::json());
     let mut body = Vec::with_capacity(TASK_BYTES);
     match serde_json::to_writer(&mut body, shown) {
         Ok(()) => response.body(body),
@@ -286,7 +284,7 @@ pub(crate) async fn run(call: Call, body: Content) -> HandlerResult {
     let row = await_end(&call, &caller, started.first, wait).await;
     let location = format!("/api/executions/{}", row.id);
     let mut response = summarized_response(&call, &caller, &row).await?;
-    response.extension.joined = started.joined.first().copied();
+    response.joined = started.joined.first().copied();
     Ok(HttpResponse::Accepted().insert_header((LOCATION, location)).json(response))
 }
 

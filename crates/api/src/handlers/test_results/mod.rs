@@ -207,8 +207,7 @@ pub async fn respond_with_report(call: &Call, caller: &Caller) -> HandlerResult 
         }
     }
 
-    let report =
-        call.service.compute(caller, move || tests.to_junit_with_quarantine(&name, &quarantined)).await;
+    let report = call.service.compute(caller, move || tests.to_junit(&name, &quarantined)).await;
     let disposition = (CONTENT_DISPOSITION, format!("attachment; filename=\"tests-{}.xml\"", row.id));
     Ok(HttpResponse::Ok().content_type("application/xml").insert_header(disposition).body(report))
 }

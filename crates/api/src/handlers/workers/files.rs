@@ -117,11 +117,11 @@ async fn complete_from(report: &Report, form: &mut StreamedForm) -> Result<HttpR
     let has_items = node.field("failed_items").is_some_and(|items| items.elements().is_some());
     let (row, caller) = if let Some(token) = target {
         let delivery = receive(form, has_items, workers.begin_target_delivery(id, token).await?).await?;
-        workers.target_completes_with(call.correlation_id(), id, token, outcome, delivery).await?
+        workers.target_completes(call.correlation_id(), id, token, outcome, delivery).await?
     } else {
         let caller = call.writer(Some(node))?;
         let delivery = receive(form, has_items, workers.begin_delivery(&caller, id, token).await?).await?;
-        (workers.complete_attempt_with(&caller, id, token, outcome, delivery).await?, caller)
+        (workers.complete_attempt(&caller, id, token, outcome, delivery).await?, caller)
     };
     Ok(HttpResponse::Ok().json(job_response(call, &caller, &row)))
 }

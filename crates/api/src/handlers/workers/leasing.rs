@@ -6,37 +6,24 @@ use escapement_domain::command::AttemptOutcome;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::timestamp::Span;
 use escapement_executor::LeaseToken;
-use escapement_formats::json::{self, Node, ValidationError};
+use escapement_formats::json::{Node, ValidationError};
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
 use escapement_responses::workers::{
-    ExchangeResponse, LeaseExtension, Leased, LeasedJob, ReportError, ReportResult, StoredOutput,
+    ExchangeResponse, Leased, LeasedJob, RenewedLease, ReportError, ReportResult, StoredOutput,
 };
 use escapement_security::TokenError;
 use escapement_service::workers::exchange::{Exchange, ExchangeRequest, ReportOutcome};
 use escapement_service::workers::input::{self, CompletionReport, Heartbeat, LeaseRequest, ProgressReport};
 use escapement_service::workers::leasing::Job;
 use escapement_service::workers::output::OutputReport;
-use serde::Serialize;
-use serde_json::value::RawValue;
 
-use crate::handlers::executions::{job_details, job_response, wait_left};
+use crate::handlers::executions::{job_response, leased_execution, wait_left};
 use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey};
 use crate::problem::Problem;
 use crate::request::{Call, Content, Report};
 
 type HandlerResult = Result<HttpResponse, Problem>;
-
-/// A lease with the fields that it has gained since release 0.3.0, whose [`Leased`] cannot grow.
-#[derive(Serialize)]
-struct ExtendedLease {
-    #[serde(flatten)]
-    lease: Leased,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    headers: Option<Box<RawValue>>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    explicit_parameters: Vec<String>,
-}
 
 /// Leases executions from a queue to a worker. With `wait`, the request blocks until one is available.
 #[utoipa::path(
@@ -61,12 +48,8 @@ pub(crate) async fn lease(call: Call, body: Content) -> HandlerResult {
         .await?;
     check_after_lease(&call, !leased.is_empty(), request.wait)?;
     let to_response = |mut job: Job| {
-        let headers = job.headers.as_deref().and_then(json::raw);
-        let explicit_parameters = std::mem::take(&mut job.explicit_parameters);
-        let leased = job.into_execution()?;
-        let (task_name, open) = job_details(&call, &caller, &leased.row);
-        let lease = Leased::of(&leased, call.service.names_for(&caller), task_name, open);
-        Some(ExtendedLease { lease, headers, explicit_parameters })
+        let row = job.row.take()?;
+        Some(Leased::of(job, &row, leased_execution(&call, &caller, &row)))
     };
     Ok(HttpResponse::Ok().json(List::whole(leased.into_iter().filter_map(to_response).collect())))
 }
@@ -101,10 +84,7 @@ pub(crate) async fn exchange(call: Call, body: Content) -> HandlerResult {
     };
     check_after_lease(&call, !leased.is_empty(), request.lease.wait)?;
     let to_item = |job: Job| {
-        let execution = job.row.as_ref().map(|row| {
-            let (task_name, open) = job_details(&call, &caller, row);
-            Execution::of(row, call.service.names_for(&caller), task_name, open)
-        });
+        let execution = job.row.as_ref().map(|row| leased_execution(&call, &caller, row));
         LeasedJob::of(job, execution)
     };
     let items = leased.into_iter().map(to_item).collect();
@@ -126,7 +106,7 @@ fn check_after_lease(call: &Call, has_leased: bool, wait: Span) -> Result<(), To
     params(ExecutionInPath),
     request_body = Heartbeat,
     responses(
-        (status = 200, description = "The extended lease", body = LeaseExtension),
+        (status = 200, description = "The extended lease", body = RenewedLease),
         (status = 401, description = "Neither a token nor a target's lease token was sent"),
         (status = 404, description = "Execution not found"),
         (status = 409, description = "The attempt has ended or is held by another worker"),
@@ -135,7 +115,7 @@ fn check_after_lease(call: &Call, has_leased: bool, wait: Span) -> Result<(), To
 pub(crate) async fn heartbeat(report: Report, body: Content) -> HandlerResult {
     let (node, id, target) = read_report(&report, &body)?;
     let call = &report.call;
-    let extension = match target {
+    let renewal = match target {
         None => {
             let caller = call.writer(Some(node))?;
             let token = input::heartbeat(node).map_err(Problem::invalid)?;
@@ -146,7 +126,7 @@ pub(crate) async fn heartbeat(report: Report, body: Content) -> HandlerResult {
             call.service.worker_service().target_lives(id, token).await?
         }
     };
-    Ok(HttpResponse::Ok().json(LeaseExtension::from(extension)))
+    Ok(HttpResponse::Ok().json(RenewedLease::from(renewal)))
 }
 
 /// Reports an attempt's progress.
@@ -228,7 +208,7 @@ pub(crate) async fn complete(report: Report, body: Content) -> HandlerResult {
             let workers = call.service.worker_service();
             let row = match input::hand_back_error(node, &outcome) {
                 Some(error) => workers.hand_back(&caller, id, token, error).await?,
-                None => workers.complete_attempt(&caller, id, token, outcome).await?,
+                None => workers.complete_attempt(&caller, id, token, outcome, None).await?,
             };
             (row, caller)
         }
@@ -238,7 +218,10 @@ pub(crate) async fn complete(report: Report, body: Content) -> HandlerResult {
                 let detail = "a target reports `succeeded` or `failed`".into();
                 return Err(Problem::invalid(vec![ValidationError { pointer: "/outcome".into(), detail }]));
             }
-            call.service.worker_service().target_completes(call.correlation_id(), id, token, outcome).await?
+            call.service
+                .worker_service()
+                .target_completes(call.correlation_id(), id, token, outcome, None)
+                .await?
         }
     };
     Ok(HttpResponse::Ok().json(job_response(call, &caller, &row)))

@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_responses::List;
-use escapement_responses::holds::TaskWithHold;
+use escapement_responses::holds::TaskHold;
 use escapement_responses::workflows::approval::{Approval, ApprovalDecision};
 use escapement_service::workflows::approval_input::{WantedDecision, decision};
 
@@ -61,7 +61,7 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     parameters.finish()?;
     let review = call.service.workflow_service().review_approval(&caller, call.execution()?).await?;
     let hold = call.service.task_service().hold_after_approval(review.approval.run);
-    Ok(HttpResponse::Ok().json(TaskWithHold::new(hold, Approval::from(review))))
+    Ok(HttpResponse::Ok().json(Approval { hold: hold.map(TaskHold::from), ..review.into() }))
 }
 
 /// Grants an approval, so that its run continues. The caller also needs the step's `role` or, if it has none, the
@@ -111,5 +111,6 @@ async fn decide(call: Call, body: Content, is_granted: bool) -> HandlerResult {
     // The decision is recorded, so the request must not fail any more.
     let step = call.service.execution_service().execution(&caller, id).await.ok().filter(|_| is_granted);
     let hold = step.and_then(|step| call.service.task_service().hold_after_approval(step.run()));
-    Ok(HttpResponse::Ok().json(TaskWithHold::new(hold, ApprovalDecision::of(id, recorded))))
+    Ok(HttpResponse::Ok()
+        .json(ApprovalDecision { hold: hold.map(TaskHold::from), ..ApprovalDecision::of(id, recorded) }))
 }

@@ -7,7 +7,7 @@ use escapement_domain::identifier::ExecutionId;
 use escapement_formats::json::{Shape, read, shown};
 use escapement_responses::List;
 use escapement_responses::executions::Status;
-use escapement_responses::workflows::run::{Run, RunExtension};
+use escapement_responses::workflows::run::Run;
 use escapement_responses::workflows::steps::{MatrixItem, items_of};
 use escapement_service::Caller;
 use escapement_service::executions::corrections::RetryCorrection;
@@ -49,14 +49,18 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
         Some(workflow) => HostGrid::of(workflow, workflows.plan_of(&workflow.row).await?.as_deref()),
         None => None,
     };
-    let mut extension = RunExtension::new(clean_up, grid, call.service.names_for(&caller));
-    if let Some(workflow) = &run.workflow
-        && let Some(later) = workflows.later_run_of(workflow).await
-    {
-        extension.later_run_id = Some(later.row.id.to_string());
-        extension.later_run = Some(later.sentence());
+    let later = match &run.workflow {
+        Some(workflow) => workflows.later_run_of(workflow).await,
+        None => None,
+    };
+
+    let mut shown = response(&call, &caller, &run);
+    (shown.cleaned_up_by, shown.retry_from) = clean_up.map(|it| (it.step, it.retry_from)).unzip();
+    (shown.later_run_id, shown.later_run) = later.map(|it| (it.row.id.to_string(), it.sentence())).unzip();
+    if let Some(grid) = &grid {
+        shown.add_host_grid(grid, call.service.names_for(&caller));
     }
-    Ok(HttpResponse::Ok().json(response(&call, &caller, run).extended(extension)))
+    Ok(HttpResponse::Ok().json(shown))
 }
 
 /// Lists the started items of a step's matrix, in the order of the matrix.
@@ -102,7 +106,7 @@ fn item_listing(caller: &Caller, run: ExecutionId, step: &str, status: Option<Do
     Listing::new("matrix items", caller.tenant()).filtered(&format!("{run} {step} {status:?}"))
 }
 
-fn response(call: &Call, caller: &Caller, run: WholeRun) -> Run {
+fn response(call: &Call, caller: &Caller, run: &WholeRun) -> Run {
     let id = run.run.id;
     Run::whole(run, call.service.names_for(caller), |step, next| {
         item_listing(caller, id, step, None).cursor(&next.to_be_bytes())
@@ -191,5 +195,5 @@ pub(crate) async fn skip(call: Call, body: Content) -> HandlerResult {
 
 fn accepted(call: &Call, caller: &Caller, run: WholeRun) -> HttpResponse {
     let location = format!("/api/runs/{}", run.run.id);
-    HttpResponse::Accepted().insert_header((LOCATION, location)).json(response(call, caller, run))
+    HttpResponse::Accepted().insert_header((LOCATION, location)).json(response(call, caller, &run))
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Change;
 use escapement_domain::event::CorrectionEvent;
-use escapement_domain::extension::CalendarExtension;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 
 use super::*;
@@ -14,14 +13,7 @@ use super::*;
 /// Ten minutes of 2026-03-01 that a calendar forbids, or the only ones it allows: those from 12:20 to 12:29.
 fn calendar(mode: CalendarMode) -> Calendar {
     let windows = vec!["12:20-12:30".parse().expect("a window")];
-    Calendar {
-        description: String::new(),
-        mode,
-        timezone: None,
-        days: Vec::new(),
-        windows,
-        extension: CalendarExtension::default(),
-    }
+    Calendar { mode, windows, ..Calendar::default() }
 }
 
 fn named(minutes: u64, calendars: &[&str]) -> Definition {

@@ -57,9 +57,9 @@ impl TimerLog {
     fn check(&self, expected: &str) -> Vec<Fire> {
         let fires: Vec<Fire> = self.reconcile(None, 100).expect("few").after(None).collect();
         let describe = |fire: &Fire| {
-            let json = fire_json(fire, "acme");
-            Vec::from_iter(["timer_key", "status", "reason"].iter().filter_map(|field| json[field].as_str()))
-                .join(" ")
+            let key = fire.timer.as_ref().map(|timer| &*timer.key);
+            let reason = fire.reason.as_ref().map(|reason| reason.name());
+            Vec::from_iter([key, Some(fire.status.name()), reason].into_iter().flatten()).join(" ")
         };
         assert_eq!(Vec::from_iter(fires.iter().map(describe)).join(", "), expected);
         fires

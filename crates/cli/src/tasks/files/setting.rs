@@ -17,8 +17,8 @@ use escapement_domain::schedule::calendar::Calendar;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
 use escapement_service::access::grants::{grant_name, wanted_grant};
-use escapement_service::alerts::input::{alert_name, any_alert};
-use escapement_service::alerts::{AlertRule, ResultRule};
+use escapement_service::alerts::input::{alert_name, alert_rule};
+use escapement_service::alerts::{MetricRule, ResultRule};
 use escapement_service::changes::notification_json;
 use escapement_service::hooks::input::{hook, hook_name};
 use escapement_service::limits::gate_input;
@@ -102,7 +102,7 @@ impl SettingKind {
     /// Fetches the tenant's settings of this kind. `alternative` is advice for a limited API key, which may not.
     pub(crate) async fn fetch(self, client: &Client, alternative: &str) -> Result<Vec<Setting>, Failure> {
         let items: Vec<Value> = match client.fetch_all(&Request::get(["api", self.list()])).await {
-            Err(Failure::Refused(problem)) if problem.subcode() == Some(Subcode::LimitedKey) => {
+            Err(Failure::Refused(problem)) if problem.subcode == Some(Subcode::LimitedKey) => {
                 return Err(Failure::stopped(problem.reason())
                     .advise(format!("{alternative}, or use an API key without limits")));
             }
@@ -254,7 +254,7 @@ impl Setting {
             }
             // Nor is a rule on results without tasks.
             SettingKind::Alert if fields.contains_key("pointer") => json!({
-                "spreads": AlertRule::DEFAULT_SPREADS, "over": ResultRule::WINDOW, "at_least": ResultRule::DEFAULT_MIN_RESULTS,
+                "spreads": MetricRule::DEFAULT_SPREADS, "over": ResultRule::WINDOW, "at_least": ResultRule::DEFAULT_MIN_RESULTS,
                 "tasks": { "names": [], "labels": {}, "kinds": [], "opt_in": false },
             }),
             kind => normalize(kind, &smallest.into()).unwrap_or_default(),
@@ -295,6 +295,6 @@ fn normalize(kind: SettingKind, body: &Value) -> Result<Value, Vec<ValidationErr
             let grant = wanted_grant(node)?;
             json!({ "subject": grant.subject, "role": grant.role, "labels": grant.labels })
         }
-        SettingKind::Alert => any_alert(node)?.into_json(),
+        SettingKind::Alert => alert_rule(node)?.into_json(),
     })
 }

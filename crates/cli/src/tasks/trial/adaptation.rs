@@ -104,7 +104,7 @@ impl TrialTask {
 
     fn has_expression_on_event(&self, step: &str) -> bool {
         let step = self.definition.action.steps().iter().find(|other| other.name == step);
-        let paths = step.and_then(|step| step.extension.expression.as_ref()).map(Expression::paths);
+        let paths = step.and_then(|step| step.options.expression.as_ref()).map(Expression::paths);
         paths.unwrap_or_default().iter().any(|path| path.first().is_some_and(|root| root == "event"))
     }
 

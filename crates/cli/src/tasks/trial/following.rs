@@ -14,7 +14,6 @@ use escapement_client::screen::{Screen, note, or_empty};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::ExecutionId;
-use escapement_responses::execution_extension::ExecutionExtension;
 use escapement_responses::executions::{Execution, LogLine, Status};
 use escapement_responses::workflows::approval::Approval;
 use escapement_responses::workflows::run::{Run, Step};
@@ -352,8 +351,7 @@ impl<'a, 'out> Follower<'a, 'out> {
             text += &format!("result: {}\n", visible(result));
         }
         // Stand-ins are no steps of the user's.
-        let summary =
-            response.parse::<ExecutionExtension>()?.step_summary().filter(|_| self.only_step.is_none());
+        let summary = response.parse::<Execution>()?.step_summary().filter(|_| self.only_step.is_none());
         let status = with_summary("succeeded", summary);
         text.extend(outcome.as_ref().ok().map(|subject| format!("{subject} {status}\n")));
         let printed = self.printer.finish().and_then(|screen| match screen.output {

@@ -78,7 +78,7 @@ impl SingleStep {
             None => BTreeMap::new(),
         };
         let unknown: Vec<&str> = ancestors.iter().copied().filter(|it| !recorded.contains_key(*it)).collect();
-        let expression = plan.steps[position].step.extension.expression.as_ref();
+        let expression = plan.steps[position].step.options.expression.as_ref();
         let paths = expression.map(Expression::paths).unwrap_or_default();
         let is_read = |ancestor: &str| {
             let result = ["steps", ancestor, "result"].map(str::to_owned);

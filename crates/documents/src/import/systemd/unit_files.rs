@@ -197,7 +197,7 @@ fn read(path: &Path) -> Result<SourceFile, Refusal> {
         }
         let mut bytes = Vec::new();
         fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-        Ok(text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(text::strip_bom(&bytes)).into()))
+        Ok(text::decode_lossy(&bytes).into_owned())
     };
     Ok(SourceFile { path: location(path).file, text: content().map_err(|error| unreadable(path, &error))? })
 }

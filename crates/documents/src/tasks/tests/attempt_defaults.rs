@@ -84,7 +84,7 @@ fn only_steps_that_differ_in_delivery_need_the_newest_format() {
     let steps = json!([{ "name": "a", "script": "ls" }, { "name": "b", "approval": {} }, { "name": "c", "wait": "1m" }]);
     let definition = accepted(&json!({ "name": "job", "steps": steps }));
     assert_eq!(definition.delivery, Delivery::AtMostOnce);
-    assert!(definition.action.steps().iter().all(|step| step.extension.delivery.is_none()));
+    assert!(definition.action.steps().iter().all(|step| step.options.delivery.is_none()));
 }
 
 #[test]

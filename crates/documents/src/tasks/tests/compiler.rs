@@ -174,7 +174,7 @@ fn references_to_the_run_mark_a_definition_and_are_printed_as_written() {
         let mut task = fields.clone();
         task["name"] = "job".into();
         let stored = definition(&task);
-        assert!(stored.extension.offsets.is_some() && warned(&task).is_empty(), "{fields}");
+        assert!(stored.offsets.is_some() && warned(&task).is_empty(), "{fields}");
 
         let printed = definition_json(&stored);
         assert_eq!(definition(&printed), stored);
@@ -182,7 +182,7 @@ fn references_to_the_run_mark_a_definition_and_are_printed_as_written() {
     }
 
     let unmarked = json!({ "name": "job", "script": "ls", "env": { "DAY": "{{run.date}}" } });
-    assert_eq!(definition(&unmarked).extension.offsets, None);
+    assert_eq!(definition(&unmarked).offsets, None);
 }
 
 #[test]

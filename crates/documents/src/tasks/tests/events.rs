@@ -30,7 +30,7 @@ fn a_filter_can_be_an_expression_which_responses_have_beside_it() {
     let text = "event.payload.ref.startsWith('refs/tags/v')";
     let definition = accepted(&listening(json!(text)));
     assert_eq!(definition.trigger, Trigger::Event { name: "build.finished".into(), filter: [].into() });
-    assert_eq!(definition.extension.triggers[0].filter.as_ref().map(|filter| filter.text()), Some(text));
+    assert_eq!(definition.trigger_options[0].filter.as_ref().map(|filter| filter.text()), Some(text));
 
     let mut returned = definition_json(&definition);
     let expected = json!({ "type": "event", "name": "build.finished", "filter": {}, "expression": text });

@@ -151,7 +151,7 @@ fn a_rollout_keeps_its_order_and_refuses_steps_that_cannot_run_for_one_host() {
 fn batches_that_were_stored_without_an_order_and_a_limit_keep_their_meaning() {
     let steps = json!([{ "name": "stop", "script": "ls" }, { "name": "start", "script": "ls" }]);
     let mut stored = accepted(&workflow(json!({ "run": "each", "batch": 1 }), steps));
-    stored.extension.change(|extension| extension.host_order = None);
+    stored.host_order = None;
     stored.hosts.as_mut().expect("hosts").stop_after_failures = None;
 
     let response = definition_json(&stored);

@@ -101,7 +101,10 @@ fn the_values_of_a_manual_start_are_validated() {
         json!({ "n": { "type": "integer" }, "tags": { "items": { "type": "string" }, "default": [] } });
     let definition =
         dump(&json!({ "trigger": { "type": "manual" }, "parameters": declared })).expect("valid");
-    let run = |parameters, body: &str| run_values(parameters, json::parse(body.as_bytes()).ok());
+    let run = |parameters, body: &str| {
+        let start = ManualStart::single(parameters, json::parse(body.as_bytes()).ok());
+        start.map(|start| start.jobs[0].parameters.as_ref()?.text().map(str::to_owned))
+    };
     assert_eq!(run(&definition.parameters, r#"{"parameters":{"n": 2}}"#), Ok(Some(r#"{"n":2}"#.into())));
     let long = json!({ "parameters": { "n": 1, "tags": ["x".repeat(70_000)] } }).to_string();
     for (body, expected) in [

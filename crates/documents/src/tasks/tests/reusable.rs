@@ -299,7 +299,7 @@ fn the_credentials_that_a_step_declares_stay_with_its_copy() {
     let mut step = own_step();
     step["inputs"]["text"]["credential"] = json!(true);
     let definition = accepted(&using(step.clone(), json!({ "text": "hello" })));
-    assert_eq!(json!(definition.action.extension().credentials), json!(["text"]));
+    assert_eq!(json!(definition.action.setup().credentials), json!(["text"]));
     assert_eq!(accepted(&definition_json(&definition)), definition);
 
     let mut short = Value::from(minimal_fields(&definition_json(&definition), &defaults()));

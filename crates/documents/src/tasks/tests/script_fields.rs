@@ -6,7 +6,7 @@ use super::*;
 fn a_result_from_standard_output_is_stored_and_printed() {
     for image in [Value::Null, json!("alpine")] {
         let stored = accepted(&json!({ "name": "job", "script": "ls", "image": image, "result": "stdout" }));
-        assert!(stored.action.extension().has_stdout_result);
+        assert!(stored.action.setup().has_stdout_result);
         assert_eq!(definition_json(&stored)["action"]["result"], "stdout");
         assert_eq!(accepted(&definition_json(&stored)), stored);
     }

@@ -124,7 +124,7 @@ fn a_script_of_an_earlier_release_keeps_its_options_in_responses_and_exports() {
     for (text, source) in [("ls\nls $UNSET", InterpreterSource::Default), ("ls", InterpreterSource::Field)] {
         for fields in [json!({}), json!({ "image": "alpine" })] {
             let mut stored = accepted(&script(text, fields));
-            stored.action.change_extension(|extension| extension.script = Some(Script::new(text, source)));
+            stored.action.change_setup(|setup| setup.script = Some(Script::new(text, source)));
             match &mut stored.action {
                 Action::Process(process) => process.args.clear(),
                 Action::Container(container, _) => container.entrypoint.truncate(1),

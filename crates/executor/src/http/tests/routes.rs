@@ -116,7 +116,7 @@ pub(super) fn secured(protocol: &str) -> (TlsAcceptor, Route, TempDir) {
     let file = directory.path().join("ca.pem");
     fs::write(&file, generated.cert.pem()).expect("written");
     let key = PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = escapement_security::tls_provider();
     let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.expect("versions").with_no_client_auth();
     let mut config = config.with_single_cert(vec![generated.cert.der().clone()], key.into()).expect("a pair");

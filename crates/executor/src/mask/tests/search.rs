@@ -9,8 +9,7 @@ const BODY: &str = "MC4CAQAwBQYDK2VwBCIEIG1hZGUtdXAta2V5LW1hZGUtdXAta2V5";
 
 fn search(declared: &[&str]) -> SecretSearch {
     let mut action = Action::Process(ProcessAction::new("/bin/true"));
-    action
-        .change_extension(|it| it.secrets_in_artifacts = declared.iter().map(ToString::to_string).collect());
+    action.change_setup(|it| it.secrets_in_artifacts = declared.iter().map(ToString::to_string).collect());
     let key = format!(
         "-----BEGIN OPENSSH PRIVATE KEY-----\n{BODY}\nshort line\n-----END OPENSSH PRIVATE KEY-----\n"
     );

@@ -327,7 +327,7 @@ async fn a_file_with_a_secret_is_refused_and_the_others_are_kept() {
     assert_eq!(*scenario.exchange.stored.lock(), b"onetwo");
 
     let mut declaring = keeping(&["a", "b", "c"], script);
-    declaring.extension.change(|it| it.secrets_in_artifacts = vec!["pw".into()]);
+    declaring.setup.change(|it| it.secrets_in_artifacts = vec!["pw".into()]);
     let kept = Scenario::new().run(declaring).await;
     assert_eq!((paths(&kept), &kept.end), (vec!["a", "b", "c"], &exit(0)));
 }

@@ -31,10 +31,10 @@ async fn run_step(rules: ProcessRules, input: (&str, &str)) -> (AttemptEnd, Vec<
     let mut action = ProcessAction::new(Script::BUILT_IN_PROGRAM);
     action.env.insert(input.0.into(), input.1.into());
     action.kill_grace = Some(Span::minutes(1));
-    action.extension.change(|extension| {
+    action.setup.change(|setup| {
         // The test harness takes the step's name for a filter.
-        extension.script = Some(Script::new("this_binary_as_step", InterpreterSource::BuiltIn(Since)));
-        extension.path = vec!["/opt/bin".into()];
+        setup.script = Some(Script::new("this_binary_as_step", InterpreterSource::BuiltIn(Since)));
+        setup.path = vec!["/opt/bin".into()];
     });
 
     let directory = tempfile::tempdir().unwrap();

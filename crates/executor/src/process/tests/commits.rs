@@ -18,9 +18,9 @@ async fn check(attempts: &[(usize, &str, bool)], pushed: &str) {
         let mut process = ProcessAction::new("bash");
         process.env.insert("HOME".into(), host.path().display().to_string());
         let mut action = Action::Process(process);
-        action.change_extension(|extension| {
-            extension.script = Some(Script::new(text, InterpreterSource::Default));
-            extension.workspace.get_or_insert_default().git = Some("/remote".into());
+        action.change_setup(|setup| {
+            setup.script = Some(Script::new(text, InterpreterSource::Default));
+            setup.workspace.get_or_insert_default().git = Some("/remote".into());
         });
         let end = run_action(host.path(), step, action).await;
         assert_eq!(end == exit(0), succeeds, "{text}: {end:?}");

@@ -146,8 +146,8 @@ async fn git_in_a_container_gets_a_token_that_the_engine_never_sees() {
         "id": (1, order(Action::Container(action.clone(), escapement_domain::codec::Since)).execution),
         "is_finally": true, "is_successful": false, "step": 1, "succeeded": [], "remedy": "",
     });
-    action.extension.change(|extension| {
-        let workspace = extension.workspace.get_or_insert_default();
+    action.setup.change(|setup| {
+        let workspace = setup.workspace.get_or_insert_default();
         workspace.git = Some("https://git.example/a".into());
         workspace.token = Some("hunter2".into());
         workspace.run = serde_json::from_value(run).unwrap();
@@ -289,7 +289,7 @@ async fn podman_understands_the_options_and_removes_the_container() {
         limits: ProcessLimits { memory: Some(64 << 20), open_files: Some(99), ..ProcessLimits::default() },
         ..container("true")
     };
-    action.extension.change(|it| it.millicpus = Some(512_500));
+    action.setup.change(|it| it.millicpus = Some(512_500));
     let (end, captured) = finish(host.path(), action).await;
     assert_eq!(end, exit(0), "{:?}", captured.of(OutputStream::Stderr));
     let found: Value =
@@ -321,7 +321,7 @@ async fn podman_runs_a_container_and_stops_it_at_its_timeout() {
     assert!(captured.of(OutputStream::Stdout).contains(&"***".to_owned()));
     let text = "echo n=1 > $ESCAPEMENT_RESULT_FILE\nfalse | true\necho n=2 > $ESCAPEMENT_RESULT_FILE";
     let mut scripted = ContainerAction { command: Vec::new(), ..container("") };
-    scripted.extension.change(|it| it.script = Some(Script::new(text, InterpreterSource::Default)));
+    scripted.setup.change(|it| it.script = Some(Script::new(text, InterpreterSource::Default)));
     let (end, _) = finish(host.path(), scripted).await;
     assert!(matches!(&end, AttemptEnd::Failed(it) if it.result.as_deref() == Some(r#"{"n":1}"#)), "{end:?}");
     let shard = ContainerAction {

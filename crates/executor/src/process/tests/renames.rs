@@ -25,8 +25,8 @@ pub(super) async fn run_action(host: &Path, step: usize, action: Action) -> Atte
         "id": (1, order.execution), "prepared": json!({ "directory": directory.join("files") }).to_string(),
         "is_finally": false, "is_successful": true, "step": step, "succeeded": [], "remedy": "",
     });
-    order.action.change_extension(|extension| {
-        let workspace = extension.workspace.get_or_insert_default();
+    order.action.change_setup(|setup| {
+        let workspace = setup.workspace.get_or_insert_default();
         workspace.is_shared = true;
         workspace.run = serde_json::from_value(run).unwrap();
     });

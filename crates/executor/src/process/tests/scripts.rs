@@ -14,8 +14,7 @@ async fn run_script(text: &str) -> (AttemptEnd, Vec<String>) {
 async fn run_with(options: &[&str], text: &str) -> (AttemptEnd, Vec<String>) {
     let args = options.iter().map(|option| (*option).to_owned()).collect();
     let mut action = Action::Process(ProcessAction { args, ..ProcessAction::new("bash") });
-    action
-        .change_extension(|extension| extension.script = Some(Script::new(text, InterpreterSource::Default)));
+    action.change_setup(|setup| setup.script = Some(Script::new(text, InterpreterSource::Default)));
     run_action(action).await
 }
 
@@ -78,9 +77,7 @@ async fn the_hosts_path_leads_to_the_interpreter_and_the_tasks_own_replaces_it()
     ] {
         let text = r"echo $PATH; tr '\0' '\n' < /proc/$$/cmdline | head -n 1";
         let mut action = Action::Process(ProcessAction::new("sh"));
-        action.change_extension(|extension| {
-            extension.script = Some(Script::new(text, InterpreterSource::Field))
-        });
+        action.change_setup(|setup| setup.script = Some(Script::new(text, InterpreterSource::Field)));
         let Action::Process(mut action) = action else { unreachable!() };
         action.env.extend(own_path.map(|path| ("PATH".into(), path.into())));
 
@@ -111,9 +108,9 @@ async fn a_script_has_a_private_directory_and_the_path_of_a_development_node() {
 
 async fn run_for_stdout(text: &str) -> (AttemptEnd, Vec<String>) {
     let mut action = Action::Process(ProcessAction::new("bash"));
-    action.change_extension(|extension| {
-        extension.script = Some(Script::new(text, InterpreterSource::Default));
-        extension.has_stdout_result = true;
+    action.change_setup(|setup| {
+        setup.script = Some(Script::new(text, InterpreterSource::Default));
+        setup.has_stdout_result = true;
     });
     run_action(action).await
 }
@@ -160,6 +157,6 @@ async fn python_imports_from_its_directory() {
     let directory = Some(folder.path().display().to_string());
     let mut action = Action::Process(ProcessAction { directory, ..ProcessAction::new("python3") });
     let script = Script::new("import helper\nprint(helper.ANSWER)", InterpreterSource::Field);
-    action.change_extension(|extension| extension.script = Some(script));
+    action.change_setup(|setup| setup.script = Some(script));
     assert_eq!(run_action(action).await.1, ["42"]);
 }

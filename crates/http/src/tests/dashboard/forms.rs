@@ -5,6 +5,7 @@ use std::time::Duration;
 use actix_web::http::Method;
 use escapement_domain::command::Programs;
 use escapement_security::Role::{Admin, Viewer};
+use escapement_service::notifications::DeliveryFailure;
 use serde_json::json;
 
 use super::{follow, get_page, submit};
@@ -171,7 +172,7 @@ async fn a_failed_test_message_redirects_and_is_sent_once() {
     let api = start();
     let channel = json!({ "channel": { "type": "webhook", "url": "https://a.example/" } });
     api.send_as_admin(ApiRequest::of(Method::PUT, "/api/notifications/one").json(&channel)).await.expect(201);
-    *api.node.messages.refuses.lock() = Some("the pager is down");
+    *api.node.messages.refuses.lock() = Some(DeliveryFailure::temporary("the pager is down"));
 
     for _ in 0..2 {
         let failed = submit(&api, "/notifications/one/test", Admin, &[("form_key", "a")]).await;

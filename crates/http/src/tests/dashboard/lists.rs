@@ -32,7 +32,14 @@ async fn create_on_queue(api: &Api, name: &str) -> String {
 async fn run(api: &Api, id: &str) -> ExecutionId {
     api.node.advance(1);
     let admin = caller("ada", "acme", &[Role::Admin]);
-    api.node.service.task_service().run_task(&admin, id.parse().expect("an id")).await.expect("started").id
+    api.node
+        .service
+        .task_service()
+        .start_job(&admin, id.parse().expect("an id"), None)
+        .await
+        .expect("started")
+        .first
+        .id
 }
 
 async fn page(api: &Api, path: &str) -> String {

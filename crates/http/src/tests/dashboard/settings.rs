@@ -2,6 +2,7 @@
 
 use actix_web::http::Method;
 use escapement_security::Role;
+use escapement_service::notifications::DeliveryFailure;
 use serde_json::{Value, json};
 
 use super::{get_page, submit};
@@ -248,7 +249,7 @@ async fn a_test_message_reports_its_result() {
     let sent = submit(&api, "/notifications/one/test", Role::Admin, &[]).await;
     let page = get_page(&api, sent.header("location").expect("a redirect"), Role::Admin).await;
     assert!(page.text.contains("every destination of one accepted it"), "{}", page.text);
-    *api.node.messages.refuses.lock() = Some("the pager is down");
+    *api.node.messages.refuses.lock() = Some(DeliveryFailure::temporary("the pager is down"));
     let failed = super::follow(&api, &submit(&api, "/notifications/one/test", Role::Admin, &[]).await).await;
     assert!(failed.contains("<code>one</code> failed") && failed.contains("the pager is down"), "{failed}");
 }

@@ -219,7 +219,7 @@ fn a_join_after_runs_for_a_date_is_listed_under_that_date() {
     pass_days(&api, 3);
 
     for task in &tasks {
-        let order = json!({ "date": "2026-03-01", "confirm": [task] });
+        let order = json!({ "date": "2026-03-01", "confirm": [task, &join] });
         api.post(&format!("/api/scheduled-tasks/{task}/rerun"), &order).expect(200);
         api.succeed_running();
     }

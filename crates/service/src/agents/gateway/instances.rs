@@ -10,7 +10,7 @@ use escapement_domain::agent::{AgentId, AgentRequest};
 use escapement_domain::codec::Since;
 use escapement_domain::execution::state::Execution;
 use escapement_domain::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use escapement_domain::planted::{self, Bug};
+use escapement_domain::planted::Bug;
 use escapement_domain::replica::Replica;
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -78,7 +78,7 @@ impl InstanceExchange<'_> {
             None => false,
         };
         let overdue = self.running.iter().copied().filter(is_due).take(AGENT_CHANGES_PER_COMMAND_MAX);
-        let overdue: Vec<_> = overdue.filter(|_| !planted::has(Bug::UnenforcedTimeout)).collect();
+        let overdue: Vec<_> = overdue.filter(|_| !Bug::UnenforcedTimeout.is_planted()).collect();
         let accepts = self.accepts.chunks(AGENT_CHANGES_PER_COMMAND_MAX);
         accepts
             .map(|ids| InstanceRequest::Accept(self.agent.clone(), report.instance.id, ids.to_vec()))
@@ -123,10 +123,10 @@ impl InstanceExchange<'_> {
                 // An older release would start it without accepting it.
                 (Some(Acceptance::Offered), None) => {}
                 (Some(Acceptance::Accepted { instance, .. }), Some(admission))
-                    if Some(instance) == own || planted::has(Bug::ResentAttempt) =>
+                    if Some(instance) == own || Bug::ResentAttempt.is_planted() =>
                 {
                     admission.accepted.push(attempt.id);
-                    if planted::has(Bug::ResentAttempt) {
+                    if Bug::ResentAttempt.is_planted() {
                         continue;
                     }
                 }

@@ -143,7 +143,7 @@ impl<'a> LoanExchange<'a> {
 
     /// The agent's loans, with as many of the terms that it lacks as fit.
     pub(super) fn assignments(&self, replica: &Replica, site: &str) -> Vec<LoanAssignment> {
-        let site = Some(site).filter(|_| super::orders::knows_run_values(replica, self.agent));
+        let site = super::orders::knows_run_values(replica, self.agent).then_some(site);
         let (mut assignments, mut bytes) = (Vec::new(), 0);
         for (task, loan) in replica.loans_of(self.agent) {
             let known_until = self.report_of(task, loan).map_or(Timestamp::MIN, |report| report.until);
@@ -208,14 +208,7 @@ fn order(replica: &Replica, task: &Task, loan: &Loan, site: Option<&str>) -> Opt
     if let Some(site) = site {
         let calendar = replica.business_calendar(task.tenant, &definition);
         let timetable = Timetable::of(task, replica.calendars().named_by(task)).ok();
-        RunValues::prepare_dated_loan(
-            &mut order,
-            &definition,
-            site,
-            timetable.as_ref(),
-            calendar,
-            loan.until,
-        );
+        RunValues::prepare_loan(&mut order, &definition, site, timetable.as_ref(), calendar, loan.until);
     }
     Some(EncodedOrder(codec::encode(&order)))
 }

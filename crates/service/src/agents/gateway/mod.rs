@@ -25,7 +25,7 @@ use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::concurrency;
 use escapement_actors::output::CapturedOutput;
 use escapement_actors::ports::ArtifactStore;
-use escapement_domain::agent::protocol::{HostRequest, HostResponse, SyncRequest, SyncResponse};
+use escapement_domain::agent::protocol::{SyncRequest, SyncResponse};
 use escapement_domain::agent::{AgentId, AgentRejection};
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::NodeId;
@@ -138,14 +138,9 @@ impl LocalCluster {
 
 impl Cluster for LocalCluster {
     fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
-        let response = self.exchange(request.into());
-        Box::pin(async move { Ok(response.await?.sync) })
-    }
-
-    fn exchange(&self, request: HostRequest) -> BoxFuture<'static, Result<HostResponse, SyncError>> {
         let Self { service, agent } = self.clone();
         Box::pin(async move {
-            service.agent_service().exchange(agent, request).await.map_err(|error| {
+            service.agent_service().sync(agent, request).await.map_err(|error| {
                 match is_unknown_agent(&error) {
                     true => SyncError::Rejected(error.to_string()),
                     false => SyncError::Unavailable(error.to_string()),

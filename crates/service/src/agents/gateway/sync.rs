@@ -10,8 +10,8 @@ use escapement_actors::output::UploadedOutput;
 use escapement_actors::ports::ArtifactKey;
 use escapement_boxed::boxed;
 use escapement_domain::agent::protocol::{
-    Admission, Assignment, AttemptId, AttemptReport, HostRequest, HostResponse, LoanAssignment,
-    MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX,
+    Admission, Assignment, AttemptId, AttemptReport, LoanAssignment, MESSAGE_BYTES_MAX, Position,
+    SyncRequest, SyncResponse, WAIT_MAX,
 };
 use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, KUBERNETES_FACT};
 use escapement_domain::capability::Capability;
@@ -84,21 +84,12 @@ impl<'a> AgentService<'a> {
     /// should try again, on another node if it can.
     #[boxed('a)]
     pub async fn sync(self, agent: AgentId, request: SyncRequest) -> Result<SyncResponse, ServiceError> {
-        Ok(self.exchange(agent, request.into()).await?.sync)
-    }
-
-    /// As [`AgentService::sync`], with the parts about the instance.
-    ///
-    /// # Errors
-    /// As [`AgentService::sync`].
-    #[boxed('a)]
-    pub async fn exchange(self, agent: AgentId, request: HostRequest) -> Result<HostResponse, ServiceError> {
         let find = |replica: &Replica| {
             let known = replica.agents().get(&agent).filter(|known| !known.is_revoked)?;
             Some(AuthenticatedAgent { id: agent.clone(), key: known.key })
         };
         let agent = self.find_agent(find).await?;
-        self.exchange_as(&agent, request).await
+        self.sync_as(&agent, request).await
     }
 
     /// As [`AgentService::sync`], for the holder of a key.
@@ -111,22 +102,19 @@ impl<'a> AgentService<'a> {
         agent: &AuthenticatedAgent,
         request: SyncRequest,
     ) -> Result<SyncResponse, ServiceError> {
-        Ok(self.exchange_as(agent, request.into()).await?.sync)
-    }
-
-    /// As [`AgentService::exchange`], for the holder of a key.
-    ///
-    /// # Errors
-    /// As [`AgentService::sync`].
-    #[boxed('a)]
-    pub async fn exchange_as(
-        self,
-        agent: &AuthenticatedAgent,
-        request: HostRequest,
-    ) -> Result<HostResponse, ServiceError> {
         let (node, received) = (self.gateway.dependencies()?.node, self.clock().monotonic());
-        let HostRequest { sync, instance, accepts, running, waits, workspaces, .. } = request;
-        let SyncRequest { report, attempts, wait, loans, sent_at } = sync;
+        let SyncRequest {
+            report,
+            attempts,
+            wait,
+            loans,
+            sent_at,
+            instance,
+            accepts,
+            running,
+            waits,
+            workspaces,
+        } = request;
         check_uploads(&attempts)?;
         instance.as_ref().map(check_instance).transpose()?;
         let loans = LoanExchange::new(&agent.id, loans, sent_at, self.now(), instance.is_some());
@@ -418,10 +406,8 @@ impl<'a> AgentService<'a> {
     }
 }
 
-fn response(node: NodeId, News { attempts, loans, admission, .. }: News) -> HostResponse {
-    let mut response = HostResponse::from(SyncResponse { node, attempts, loans });
-    response.admission = admission;
-    response
+fn response(node: NodeId, News { attempts, loans, admission, .. }: News) -> SyncResponse {
+    SyncResponse { node, attempts, loans, admission, ended_runs: Vec::new() }
 }
 
 /// The attempts that an agent holds, without positions and orders.

@@ -30,7 +30,7 @@ async fn node(runs: usize) -> TestNode {
         .expect("intact");
     let task = node.service.task_service().create_task(&ada, checked).await.expect("created");
     for _ in 0..runs {
-        let run = node.service.task_service().run_task(&ada, task.id).await.expect("started");
+        let run = node.service.task_service().start_job(&ada, task.id, None).await.expect("started").first;
         node.succeed(run.id);
     }
     node
@@ -62,7 +62,7 @@ async fn a_backup_holds_the_state_and_its_events() {
     let ada = caller("ada", "acme", &[Role::Editor]);
     let (index, hash) = node.machine.read(|state| (node.machine.applied(), state.state_hash()));
     let task = node.machine.read(|state| state.tasks().iter().next().map(|task| task.id)).expect("a task");
-    node.service.task_service().run_task(&ada, task).await.expect("started");
+    node.service.task_service().start_job(&ada, task, None).await.expect("started");
     let mut bytes = Vec::new();
     contents.write_to(&mut bytes).expect("memory");
 

@@ -26,7 +26,7 @@ pub(super) fn classify(failure: AttemptFailure) -> DeliveryFailure {
         (_, Some(delay)) if delay.0 > 0 => Retry::After(Duration::from(delay)),
         _ => Retry::WithBackoff,
     };
-    DeliveryFailure { error: failure.error, retry }
+    DeliveryFailure::new(failure.error, retry)
 }
 
 /// As [`classify`], and adds Slack's error code, such as `channel_is_archived`. Any other body is omitted,
@@ -48,5 +48,5 @@ pub(super) fn check_teams(result: &str) -> Result<(), DeliveryFailure> {
     let status = result.split_once(TEAMS_ERROR_PREFIX).and_then(|(_, rest)| rest.get(..3)?.parse().ok());
     let Some(status) = status else { return Ok(()) };
     let retry = if is_permanent(status) { Retry::Never } else { Retry::WithBackoff };
-    Err(DeliveryFailure { error: format!("Teams reported the status {status}"), retry })
+    Err(DeliveryFailure::new(format!("Teams reported the status {status}"), retry))
 }

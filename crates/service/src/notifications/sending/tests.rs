@@ -320,7 +320,7 @@ async fn only_smtp_replies_in_the_5xx_range_are_permanent() {
 async fn refused_recipients_are_named_and_the_others_receive_the_mail() {
     let server = MockServer::mail("RCPT TO:<left@", Some("550 no such user")).await;
     let to = email(&["ops@example.com", "left@example.com", "jörg@example.com", "qa@example.com"]);
-    let DeliveryError(error) = mail_sender(&server).send(to, failed()).await.expect_err("two are refused");
+    let error = mail_sender(&server).attempt(to, failed()).await.expect_err("two are refused").error;
     for part in ["left@example.com", "no such user", "jörg@example.com", "other recipients were accepted"] {
         assert!(error.contains(part) && !error.contains("ops@"), "{error}");
     }

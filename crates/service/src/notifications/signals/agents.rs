@@ -6,7 +6,6 @@ use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
-use escapement_domain::extension::KindExtension;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::incident::{Detail, Kind, Subject};
 use escapement_domain::lease::LeaseEvent;
@@ -137,7 +136,7 @@ impl Translator<'_> {
         let Some(task) = record.event.task().filter(|_| record.event.execution().is_some()) else {
             return false;
         };
-        let subject = Subject::of_task(task, Kind::Extension(KindExtension::Declined(Since)));
+        let subject = Subject::of_task(task, Kind::Declined(Since));
         if let Some((LeaseEvent::Declined(_), ..)) = record.event.lease_event() {
             self.read_condition(record, subject, self.detail(record), true);
             return true;

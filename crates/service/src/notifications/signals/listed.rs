@@ -13,7 +13,6 @@ use escapement_domain::agent::is_node_host;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::execution::state::Status;
-use escapement_domain::extension::KindExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::incident::{Detail, Incident, Kind, Signal, Subject};
 use escapement_domain::ledger::Entry;
@@ -101,8 +100,10 @@ impl Counterpart {
 
 /// Whether only the list opens incidents of a kind.
 fn has_no_event(kind: Kind) -> bool {
-    use KindExtension::{Cancelled, Expiring, LeftOut, Stopped, Waiting};
-    matches!(kind, Kind::Extension(Waiting(_) | Stopped(_) | Cancelled(_) | LeftOut(_) | Expiring(_)))
+    matches!(
+        kind,
+        Kind::Waiting(_) | Kind::Stopped(_) | Kind::Cancelled(_) | Kind::LeftOut(_) | Kind::Expiring(_)
+    )
 }
 
 /// Whether the list decides about an incident. It has no late starts, breakers or unattended queues, and a new leader must count a
@@ -180,8 +181,8 @@ impl Translator<'_> {
         let named = |kind| Subject::named(kind, problem.subject.as_str().into());
         // The key of a wait includes user text.
         let keyed = |kind| match problem.key.len() > NAME_BYTES_MAX {
-            true => Subject::named(Kind::Extension(kind), sha256_hex(&problem.key).into()),
-            false => Subject::named(Kind::Extension(kind), problem.key.clone()),
+            true => Subject::named(kind, sha256_hex(&problem.key).into()),
+            false => Subject::named(kind, problem.key.clone()),
         };
         let execution: Arc<str> = problem.execution.map(|id| id.to_string().into()).unwrap_or_default();
         let with_any_part = |whole: &Subject| {
@@ -202,22 +203,20 @@ impl Translator<'_> {
                 others = with_any_part(&subject);
                 ("AttemptUnreachable", subject)
             }
-            ProblemKind::Memory => ("MemoryHigh", named(Kind::Extension(KindExtension::Memory(Since)))),
+            ProblemKind::Memory => ("MemoryHigh", named(Kind::Memory(Since))),
             ProblemKind::Shard => ("ShardUnconfirmed", named(Kind::Shard(Since))),
             // `ApiKeysSuspended` reports all keys of one cause in a single message.
             ProblemKind::Suspended => return None,
-            ProblemKind::Declined => {
-                ("TaskDeclined", of_task(Kind::Extension(KindExtension::Declined(Since)))?)
-            }
-            ProblemKind::Waiting => (WAITING, keyed(KindExtension::Waiting(Since))),
+            ProblemKind::Declined => ("TaskDeclined", of_task(Kind::Declined(Since))?),
+            ProblemKind::Waiting => (WAITING, keyed(Kind::Waiting(Since))),
             ProblemKind::Blocked => match problem.key.parse::<TaskId>() {
                 Ok(task) => {
                     if self.is_paused_by_failures(task) {
                         others = vec![of_task(Kind::Failure)?, of_task(Kind::Missed)?];
                     }
-                    (STOPPED, of_task(Kind::Extension(KindExtension::Stopped(Since)))?)
+                    (STOPPED, of_task(Kind::Stopped(Since))?)
                 }
-                Err(_) => (STOPPED, keyed(KindExtension::Stopped(Since))),
+                Err(_) => (STOPPED, keyed(Kind::Stopped(Since))),
             },
             ProblemKind::Failed => {
                 others.push(of_task(Kind::Missed)?);
@@ -230,9 +229,9 @@ impl Translator<'_> {
             ProblemKind::Overdue => (OVERDUE, of_task(Kind::Overdue)?),
             ProblemKind::Cancelled => {
                 others.push(of_task(Kind::Missed)?);
-                (DROPPED, of_task(Kind::Extension(KindExtension::Cancelled(Since)))?)
+                (DROPPED, of_task(Kind::Cancelled(Since))?)
             }
-            ProblemKind::LeftOut => (LEFT_OUT, of_task(Kind::Extension(KindExtension::LeftOut(Since)))?),
+            ProblemKind::LeftOut => (LEFT_OUT, of_task(Kind::LeftOut(Since))?),
             ProblemKind::Alert => (
                 ALERT,
                 Subject { task: problem.tasks.first().copied(), part: execution, ..named(Kind::Alert) },
@@ -246,7 +245,7 @@ impl Translator<'_> {
                 }
                 (DESTINATION_FAILING, subject)
             }
-            ProblemKind::Expiring => (EXPIRING, keyed(KindExtension::Expiring(Since))),
+            ProblemKind::Expiring => (EXPIRING, keyed(Kind::Expiring(Since))),
         };
         Some(Counterpart { event, subject, others })
     }
@@ -380,9 +379,7 @@ impl Translator<'_> {
                 detail.event = RECOVERED.into()
             }
             // Another node may have opened it.
-            _ if subject.kind == Kind::Extension(KindExtension::Expiring(Since))
-                && subject.name.starts_with("certificate ") =>
-            {
+            _ if subject.kind == Kind::Expiring(Since) && subject.name.starts_with("certificate ") => {
                 detail.reason =
                     "the leader's certificate is not running out; each node lists only its own".into();
             }

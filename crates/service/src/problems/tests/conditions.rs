@@ -1,14 +1,13 @@
 //! Hosts, alerts, destinations, and what runs out.
 
 use escapement_domain::alert::{AlertFinding, AlertRequest};
-use escapement_domain::extension::RequestExtension;
 use escapement_domain::incident::{IncidentRequest, Outcome};
 use escapement_domain::memory::{MemoryRequest, MemorySettings};
 use escapement_domain::notification::NotificationRequest;
 
 use super::*;
 use crate::ApiKeyInput;
-use crate::alerts::input::any_alert;
+use crate::alerts::input::alert_rule;
 use crate::notifications::input::notification;
 use crate::schedules::calendar_input::calendar;
 
@@ -71,8 +70,8 @@ async fn a_caller_with_only_a_grant_sees_only_the_alerts_about_its_tasks() {
     let alerts = scene.node.service.alert_service();
     for (name, figure, about) in findings {
         let text = json!({ "figure": figure }).to_string();
-        let rule = any_alert(json::parse(text.as_bytes()).expect("JSON")).expect("valid");
-        alerts.put_any_alert(&scene.ada, name, rule).await.expect("saved");
+        let rule = alert_rule(json::parse(text.as_bytes()).expect("JSON")).expect("valid");
+        alerts.put_alert(&scene.ada, name, rule).await.expect("saved");
         let finding = AlertFinding { about, reason: "too high".into() };
         let raise = AlertRequest::Raise { name: name.into(), version: 1, finding, since: Since };
         alerts.submit_alert_request(&scene.ada, raise).await.expect("raised");
@@ -144,8 +143,8 @@ async fn high_memory_is_listed_since_this_node_first_saw_it() {
     let scene = Scene::start().await;
     scene.create("backup", json!({})).await;
     let settings = MemorySettings::new(false, None, Some(1));
-    let request = RequestExtension::Memory(MemoryRequest::Configure(settings), Since);
-    scene.node.scheduler(Request::Extension(request)).outcome.expect("accepted");
+    let request = Request::Memory(MemoryRequest::Configure(settings), Since);
+    scene.node.scheduler(request).outcome.expect("accepted");
     assert_eq!(scene.summary().await, ["memory acme"]);
 
     scene.pass(Span::minutes(5));

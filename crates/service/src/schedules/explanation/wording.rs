@@ -23,7 +23,7 @@ pub fn schedule(
     name: impl Fn(TaskId) -> Option<String>,
 ) -> String {
     let mut sentence = String::new();
-    for (part, extension) in definition.triggers() {
+    for (part, options) in definition.triggers() {
         if !sentence.is_empty() {
             sentence += "; and ";
         }
@@ -34,17 +34,17 @@ pub fn schedule(
             }
             trigger => describe(trigger),
         };
-        sentence.extend(extension.dates.business_days.iter().map(business_days));
-        if extension.dates.is_by_date {
+        sentence.extend(options.dates.business_days.iter().map(business_days));
+        if options.dates.is_by_date {
             sentence += " for the same business date";
         }
-        if let second @ 1.. = extension.dates.day_starts_at {
+        if let second @ 1.. = options.dates.day_starts_at {
             sentence += &format!(", in days that begin at {:02}:{:02}", second / 3_600, second / 60 % 60);
         }
-        if let Some(expression) = &extension.filter {
+        if let Some(expression) = &options.filter {
             sentence += &format!(", if `{}`", expression.one_line());
         }
-        if let Some(values) = extension.parameters.as_ref().and_then(Sealed::text) {
+        if let Some(values) = options.parameters.as_ref().and_then(Sealed::text) {
             sentence += &format!(", with `{}`", escapement_domain::workflow::item_label(values));
         }
     }

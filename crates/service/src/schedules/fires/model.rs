@@ -5,7 +5,6 @@ use escapement_actors::intent::Intent;
 use escapement_audit::fires::{Fire, FireStatus, Ledger, Range, Totals};
 use escapement_documents::tasks::ValidatedTask;
 use escapement_domain::command::{Change, Programs, Request};
-use escapement_domain::extension::CalendarExtension;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
@@ -90,14 +89,7 @@ fn on_a_calendar(choices: &mut Choices) -> Intent {
     let mode = choices.of(&[CalendarMode::Exclude, CalendarMode::Exclude, CalendarMode::Only]);
     let windows = ["12:30-13:10", "13:00-15:00", "20:00-21:00 Asia/Kathmandu", "Sun 15:30-Mon 02:00"];
     let windows = vec![choices.of(&windows).parse().expect("a window")];
-    let calendar = Calendar {
-        description: String::new(),
-        mode,
-        timezone: None,
-        days: Vec::new(),
-        windows,
-        extension: CalendarExtension::default(),
-    };
+    let calendar = Calendar { mode, windows, ..Calendar::default() };
     Intent::Shared(Request::PutCalendar { name, calendar })
 }
 

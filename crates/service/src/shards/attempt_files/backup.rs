@@ -35,7 +35,6 @@ pub(crate) fn files_for_backup(service: Service) -> FileSource {
 }
 
 /// The files of parameters, for every backup of a running node. The source blocks too.
-#[must_use]
 pub fn uploads_for_backup(service: Service) -> FileSource {
     Box::new(move |tenant, sink| service.shard_service().write_uploads(tenant, sink))
 }

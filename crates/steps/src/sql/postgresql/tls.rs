@@ -14,6 +14,7 @@ use rustls::{CertificateError, ClientConfig, ClientConnection, DigitallySignedSt
 use super::settings::Settings;
 
 pub(super) fn client(settings: &Settings, host: &str) -> Result<ClientConnection, String> {
+    #[expect(deprecated, reason = "`ring` is the program's only cryptography")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mode = settings.get("sslmode");
 

@@ -13,9 +13,8 @@ use super::run::{Move, StepState, WorkflowRun};
 use crate::codec::Since;
 use crate::event::SkipReason;
 use crate::execution::state::Status;
-use crate::extension::SkipReasonExtension;
 use crate::footprint::{Footprint, footprint, tree};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::accounts::VALUE_BYTES;
 use crate::workflow::{KeptRollout, Plan};
 
@@ -135,7 +134,7 @@ impl HostProgress {
             }
         }
         progress.kept.retain(|_, host| !host.has_ended());
-        if Defect::PostponedFailedHost.is_planted() {
+        if Bug::PostponedFailedHost.is_planted() {
             progress.pending.rotate_left(progress.interrupted as usize);
         }
         progress
@@ -168,7 +167,7 @@ impl WorkflowRun {
         }
 
         let item = *progress.pending.front()?;
-        let in_progress = match Defect::BatchesByStep.is_planted() {
+        let in_progress = match Bug::BatchesByStep.is_planted() {
             true => self.steps[first].open.len(),
             false => progress.active.len(),
         };
@@ -188,7 +187,7 @@ impl WorkflowRun {
             return Some(SkipReason::RunStopped { since: Since });
         }
         if self.lacks_workspace() {
-            return Some(SkipReason::Extension(SkipReasonExtension::NoWorkspace(Since)));
+            return Some(SkipReason::NoWorkspace(Since));
         }
 
         // Only an approval can have ended like this, or the first step if no host matched.

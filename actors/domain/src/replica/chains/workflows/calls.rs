@@ -18,12 +18,11 @@ use crate::execution::decide as execution_rules;
 use crate::execution::error_line::LineDigest;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status};
-use crate::extension::RejectionExtension;
 use crate::footprint::footprint;
 use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::limits::{CALL_DEPTH_MAX, PARAMETER_VALUES_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::JSON_BYTE_COST;
@@ -145,7 +144,7 @@ impl Replica {
     pub(super) fn call_is_stopping(&mut self, id: ExecutionId) {
         let Some(open) = self.executions.get(&id) else { return };
         let callee = open.callee().and_then(|callee| self.executions.get(&callee));
-        if callee.is_some_and(|it| it.cancelling.is_none()) && !planted::has(Bug::UncancelledCall) {
+        if callee.is_some_and(|it| it.cancelling.is_none()) && !Bug::UncancelledCall.is_planted() {
             self.workflows.change(open.run(), |run| _ = run.calls.entry(id).or_insert(CallMove::Stop));
         }
         if let Some(caller) = open.caller().filter(|caller| self.executions.contains_key(&caller.step)) {
@@ -182,7 +181,7 @@ impl ApplyContext<'_> {
         let started = match (self.callable(whole, &call), resumed) {
             (Err(error), _) => Err(error),
             (Ok(task), Some(Reopening { workflow: None, binding, .. }))
-                if let Err(Rejection::Extension(RejectionExtension::LostValue(name, _))) =
+                if let Err(Rejection::LostValue(name, _)) =
                     self.check_values_kept(task, binding.as_deref()) =>
             {
                 Err(format!("the called task has no parameter `{name}`"))

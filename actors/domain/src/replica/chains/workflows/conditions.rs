@@ -10,9 +10,8 @@ use crate::codec::Since;
 use crate::event::SkipReason;
 use crate::execution::state::Status;
 use crate::expression::Expression;
-use crate::extension::SkipReasonExtension;
 use crate::json::{Alteration, Json};
-use crate::planted::{self, Bug, Defect};
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::replica::chains::condition::{Unmet, verdict};
 use crate::task::listening::has_values;
@@ -21,7 +20,7 @@ use crate::workflow::{PlannedStep, When};
 
 /// Checks that a step's `if` does not depend on a value that was masked or cut.
 fn check_condition(planned: &PlannedStep, values: &Json) -> Result<(), String> {
-    match &planned.step.extension.expression {
+    match &planned.step.options.expression {
         Some(expression) => expression.check_unaltered(values),
         None => planned.step.condition.keys().try_for_each(|pointer| Alteration::check(values, pointer)),
     }
@@ -32,7 +31,7 @@ impl WorkflowRun {
         self.plan
             .steps
             .get(step)
-            .is_some_and(|it| it.step.extension.allows_failure && !self.steps[step].lacked_inputs)
+            .is_some_and(|it| it.step.options.allows_failure && !self.steps[step].lacked_inputs)
     }
 
     /// Whether it has failed in a way that `allow_failure` does not cover in a caller either.
@@ -67,10 +66,10 @@ impl WorkflowRun {
             return Ok(Some(SkipReason::RunStopped { since: Since }));
         }
         if self.lacks_workspace() && self.plan.follows_set_up(step) && !planned.step.is_finally {
-            return Ok(Some(SkipReason::Extension(SkipReasonExtension::NoWorkspace(Since))));
+            return Ok(Some(SkipReason::NoWorkspace(Since)));
         }
-        if (!planned.step.is_finally || planted::has(Bug::SkippedFinally))
-            && !planted::has(Bug::BypassedApproval)
+        if (!planned.step.is_finally || Bug::SkippedFinally.is_planted())
+            && !Bug::BypassedApproval.is_planted()
             && let Some(approval) = self.missing_approval(step, values)
         {
             return Ok(Some(SkipReason::NotApproved {
@@ -83,7 +82,7 @@ impl WorkflowRun {
         }
         if planned.is_set_up() && !self.may_use_workspace(values) {
             let reason = "every step that uses the workspace is skipped".into();
-            return Ok(Some(SkipReason::Extension(SkipReasonExtension::ExpressionFalse(reason, Since))));
+            return Ok(Some(SkipReason::ExpressionFalse(reason, Since)));
         }
         if let Some(reason) = self.unmet_when(step) {
             return Ok(Some(reason));
@@ -93,10 +92,9 @@ impl WorkflowRun {
         if replica.supports(Capability::AlteredValues) {
             check_condition(planned, values).map_err(|error| format!("if: {error}"))?;
         }
-        if let Some(expression) = &planned.step.extension.expression {
+        if let Some(expression) = &planned.step.options.expression {
             let explanation = expression.refute(values).map_err(|error| format!("if: {error}"))?;
-            let reason = explanation.map(|it| SkipReasonExtension::ExpressionFalse(it.into(), Since));
-            return Ok(reason.map(SkipReason::Extension));
+            return Ok(explanation.map(|it| SkipReason::ExpressionFalse(it.into(), Since)));
         }
         let expected = planned.step.condition.iter().map(|(pointer, value)| (&**pointer, &**value));
         Ok((!has_values(values, expected)).then_some(SkipReason::ValuesDiffer { since: Since }))
@@ -115,7 +113,7 @@ impl WorkflowRun {
         approvals
             .chain([planned])
             .chain(foreseen)
-            .filter_map(|it| it.step.extension.expression.as_ref())
+            .filter_map(|it| it.step.options.expression.as_ref())
             .collect()
     }
 
@@ -133,8 +131,8 @@ impl WorkflowRun {
 
     /// The expression is evaluated again, so that a retry needs no record of why the approval was skipped.
     fn is_waived(&self, approval: usize, values: &Json) -> bool {
-        let expression = self.plan.steps[approval].step.extension.expression.as_ref();
-        Defect::WaivedApproval.is_planted()
+        let expression = self.plan.steps[approval].step.options.expression.as_ref();
+        Bug::WaivedApproval.is_planted()
             || self.steps[approval].status == Some(Status::Skipped)
                 && self.check_skips_in_condition(&self.plan.steps[approval]).is_ok()
                 && expression.is_some_and(|expression| expression.evaluate(values) == Ok(false))
@@ -145,7 +143,7 @@ impl WorkflowRun {
         is_reached[approval] = true;
         for (later, planned) in self.plan.steps.iter().enumerate().take(step + 1).skip(approval + 1) {
             is_reached[later] =
-                !planned.step.extension.is_join && planned.needs.iter().any(|need| is_reached[*need]);
+                !planned.step.options.is_join && planned.needs.iter().any(|need| is_reached[*need]);
         }
         is_reached[step]
     }
@@ -166,9 +164,9 @@ impl WorkflowRun {
             let differs = planned.step.when == if has_succeeded { When::Failed } else { When::Succeeded };
             return differs.then_some(SkipReason::RunOutcome { has_succeeded, since: Since });
         }
-        if planned.step.extension.is_join {
+        if planned.step.options.is_join {
             // A failure further back shows in the needs only as a skip.
-            let counts = |other: &usize| !Defect::ShallowJoin.is_planted() || planned.needs.contains(other);
+            let counts = |other: &usize| !Bug::ShallowJoin.is_planted() || planned.needs.contains(other);
             let failed =
                 planned.ancestors.iter().copied().filter(counts).find(|other| !is_harmless(*other))?;
             return Some(unsuccessful(failed, self.steps[failed].status?));

@@ -20,7 +20,7 @@ use crate::execution::state::{Execution, Stage};
 use crate::identifier::TaskId;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::STEPS_PER_COMMAND_MAX;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::placement::{ConcurrencyLimit, Demand, Resource};
@@ -95,7 +95,7 @@ impl Replica {
 
     fn runs_by_tenant(&self) -> BTreeMap<TenantId, Vec<ExecutionId>> {
         let mut runs: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        if self.supports(Capability::RunNumbers) && !planted::has(Bug::UndetectedDeadlock) {
+        if self.supports(Capability::RunNumbers) && !Bug::UndetectedDeadlock.is_planted() {
             for id in &self.workflows.waits.active {
                 self.workflow_run(*id)
                     .into_iter()

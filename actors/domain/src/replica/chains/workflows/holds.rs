@@ -9,9 +9,8 @@ use super::run::{Move, WorkflowRun};
 use crate::codec::Since;
 use crate::event::Event;
 use crate::execution::state::Execution;
-use crate::extension::EventExtension;
 use crate::identifier::ExecutionId;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::start::Hold;
 use crate::workflow::{PlannedStep, When};
@@ -27,7 +26,7 @@ fn is_regular_work(planned: &PlannedStep) -> bool {
 impl WorkflowRun {
     /// Notes that a step has succeeded.
     pub(super) fn note_wait(&mut self, step: usize) {
-        if self.plan.steps.get(step).is_some_and(is_waiting_step) && !Defect::UncheckedApproval.is_planted() {
+        if self.plan.steps.get(step).is_some_and(is_waiting_step) && !Bug::UncheckedApproval.is_planted() {
             self.steps[step].is_unchecked = true;
         }
     }
@@ -80,7 +79,7 @@ impl Replica {
         let run = self.workflow_run(whole.id)?;
         let is_skip = events.iter().all(|event| matches!(event, Event::TaskSkipped { .. }));
         (!is_skip && run.obeys_holds(next.step()?) && self.hold_after_wait(whole).is_some())
-            .then_some(Event::Extension(EventExtension::RunHeld(whole.task, whole.id, Since)))
+            .then_some(Event::RunHeld { task: whole.task, run: whole.id, since: Since })
     }
 
     /// Lets a held run go on, if nothing holds it any more.

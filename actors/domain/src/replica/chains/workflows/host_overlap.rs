@@ -13,7 +13,7 @@ use crate::event::{Event, ReleaseCause};
 use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::ExecutionId;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::VISIT_COST;
 use crate::task::definition::Overlap;
@@ -37,7 +37,7 @@ impl ApplyContext<'_> {
             && task.rules.overlap != Overlap::Allow
             && self.replica.supports(Capability::AgentInstances)
             && (1..OPEN_EXECUTIONS_PER_TASK_MAX).contains(&task.activity.open.len())
-            && !planted::has(Bug::HostBlocksOthers);
+            && !Bug::HostBlocksOthers.is_planted();
         // Runs that were held as a whole are released only when the task is idle.
         if !applies || self.runs_of(task).any(|run| run.stage == Stage::Held) {
             return None;

@@ -8,15 +8,14 @@ use super::run::{Move, WorkflowRun};
 use crate::agent::{Hosts, IfOffline};
 use crate::codec::Since;
 use crate::event::{AttemptEnded, Event, GiveUpCause, SkipReason};
-use crate::execution::binding::Binding;
+use crate::execution::binding::{Binding, StartOptions};
 use crate::execution::decide as execution_rules;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Stage, Status};
-use crate::extension::BindingExtension;
 use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::limits::{GRANTS_PER_COMMAND_MAX, STEPS_PER_COMMAND_MAX};
-use crate::planted::{self, Bug, Defect};
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::{JSON_BYTE_COST, RECORD_COST, VISIT_COST, Work};
@@ -237,10 +236,10 @@ impl Decider<'_, '_> {
                 let written = |axis: &Axis| if let Axis::Values(text) = axis { text.len() } else { 0 };
                 self.context
                     .charge(2 * JSON_BYTE_COST * planned.step.matrix.values().map(written).sum::<usize>());
-                let split = planned.step.extension.split;
+                let split = planned.step.options.split;
                 Matrix::of(&planned.step.matrix, &values).and_then(|matrix| matrix.split(split)).map(
                     |matrix| {
-                        let exclusions = &planned.step.extension.exclude;
+                        let exclusions = &planned.step.options.exclude;
                         if !exclusions.is_empty() {
                             let bytes: usize = matrix.all_values().map(Sealed::size).sum();
                             let visits = planned.step.axes().count() * matrix.combinations() as usize;
@@ -395,12 +394,12 @@ impl Decider<'_, '_> {
             host,
             matrix_record,
             retry_items: state.retry_items.get(&item.unwrap_or(0)).cloned(),
-            extension: BindingExtension {
-                is_whole_task: self.run.plan.steps[step].step.extension.is_whole_task,
+            options: StartOptions {
+                is_whole_task: self.run.plan.steps[step].step.options.is_whole_task,
                 rollout_host: item.and_then(|item| self.rollout_host(step, item)),
                 shard: item.and_then(|item| self.run.shard(step, item)),
                 delay: self.run.end_of_wait(step, self.now).map(|end| end.since(self.now)),
-                ..BindingExtension::default()
+                ..StartOptions::default()
             }
             .into(),
             ..Binding::default()
@@ -460,7 +459,7 @@ impl Decider<'_, '_> {
     fn finished(&self) -> Event {
         let (task, execution) = (self.whole.task, self.whole.id);
         let named = |is: fn(Status) -> bool| -> Vec<String> {
-            let outcome = |step: usize| match Defect::CountedAllowedFailure.is_planted() {
+            let outcome = |step: usize| match Bug::CountedAllowedFailure.is_planted() {
                 true => self.run.steps[step].status,
                 false => self.run.outcome(step),
             };
@@ -508,7 +507,7 @@ impl Decider<'_, '_> {
             let unfinished = self.run.unfinished_step().map(|step| &self.run.plan.steps[step].name);
             // A retry decides such a step again, so only a bug leaves one.
             debug_assert!(
-                unfinished.is_none() || planted::has(Bug::EarlyStep),
+                unfinished.is_none() || Bug::EarlyStep.is_planted(),
                 "the run would succeed without step {unfinished:?}"
             );
             let Some(name) = unfinished else {

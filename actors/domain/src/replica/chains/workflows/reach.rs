@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::run::WorkflowRun;
 use crate::event::SkipReason;
-use crate::planted::Defect;
+use crate::planted::Bug;
 
 /// What the steps of a round have done, apart from approvals, the set-up and clean-ups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ impl WorkflowRun {
         }
 
         match skip {
-            Some(SkipReason::HostUnavailable { .. }) if !Defect::HostlessSuccess.is_planted() => {
+            Some(SkipReason::HostUnavailable { .. }) if !Bug::HostlessSuccess.is_planted() => {
                 self.reach = Reach::NoHost;
             }
             // A busy host is doing the work for an earlier run.

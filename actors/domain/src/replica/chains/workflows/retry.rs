@@ -11,12 +11,11 @@ use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
 use crate::execution::state::Status;
 use crate::identifier::ExecutionId;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::apply::ApplyContext;
 use crate::replica::chains::ended_without_worker;
 use crate::response::Rejection;
 use crate::task::sealed::Sealed;
-use crate::workflow::split::SplitState;
 use crate::workflow::{
     KeptStep, Plan, RecalledWorkflow, SkipCause, SkipRefusal, WorkflowEvent, WorkflowRejection,
 };
@@ -32,7 +31,7 @@ impl ApplyContext<'_> {
         }
         let Some(recalled) = &reopening.workflow else { return Ok(None) };
         let task = self.own_task(reopening.task)?;
-        let current = Some(&task.definition).filter(|_| task.version == recalled.version);
+        let current = (task.version == recalled.version).then_some(&task.definition);
         current.or(recalled.definition.as_ref()).ok_or(Rejection::Outdated).map(Some)
     }
 
@@ -185,9 +184,9 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
         let succeeded: BTreeSet<u32> = before.succeeded.iter().copied().collect();
         let continues = !before.calls.is_empty() || !before.retry_items.is_empty();
         if !succeeded.is_empty() || !before.hosts.is_empty() || continues {
-            let mut results = before.results.clone();
-            results.retain(|(item, _)| succeeded.contains(item) || *item == SplitState::ITEM);
-            kept.push(KeptStep { status: None, results, ..before.clone() });
+            let mut continued = KeptStep { status: None, ..before.clone() };
+            continued.retain_results(&succeeded);
+            kept.push(continued);
         }
     }
 
@@ -197,7 +196,7 @@ fn kept_steps(plan: &Plan, recalled: &RecalledWorkflow) -> Vec<KeptStep> {
         if repeats_all || before.status != Some(Status::Succeeded) || !plan.keeps_workspace(&kept) {
             set_up.status = None;
             set_up.hosts.clear();
-            set_up.results.retain(|_| !Defect::ForgottenCommit.is_planted());
+            set_up.results.retain(|_| !Bug::ForgottenCommit.is_planted());
         }
         kept.insert(0, set_up);
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::agent::Hosts;
 use crate::footprint::footprint;
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 
 /// What the name of a host counts for. There can be thousands, too many to measure at each step of a run.
 const KEPT_HOST_BYTES: usize = 64;
@@ -35,7 +35,7 @@ footprint! {
 impl Rollout {
     /// Whether another host may start while `open` ones have not ended.
     pub(super) fn may_start(&self, open: usize) -> bool {
-        self.left_in_batch > 0 || open == 0 || planted::has(Bug::OverlappingBatches)
+        self.left_in_batch > 0 || open == 0 || Bug::OverlappingBatches.is_planted()
     }
 
     pub(super) fn host_began(&mut self, hosts: &Hosts) {
@@ -52,6 +52,6 @@ impl Rollout {
 
     pub(super) fn has_reached_limit(&self, hosts: &Hosts) -> bool {
         hosts.stop_after_failures.is_some_and(|limit| self.failures >= limit)
-            && !planted::has(Bug::IgnoredFailureLimit)
+            && !Bug::IgnoredFailureLimit.is_planted()
     }
 }

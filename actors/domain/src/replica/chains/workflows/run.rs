@@ -17,7 +17,7 @@ use crate::execution::state::{CancelCause, Execution, Occurrence, Status};
 use crate::footprint::{Counted, footprint};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{CALLS_PARALLEL, MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
-use crate::planted::{self, Bug};
+use crate::planted::Bug;
 use crate::record::Hash;
 use crate::replica::accounts::{RUN_BYTES, VALUE_BYTES};
 use crate::task::sealed::Sealed;
@@ -335,7 +335,7 @@ impl WorkflowRun {
             if self.is_withheld(position) {
                 continue;
             }
-            let is_early = planted::has(Bug::EarlyStep) && planned.needs.iter().any(has_ended);
+            let is_early = Bug::EarlyStep.is_planted() && planned.needs.iter().any(has_ended);
             if !state.is_decided
                 && (planned.needs.iter().all(has_ended) || is_early)
                 && (has_ended(&0) || !self.plan.follows_set_up(position))
@@ -398,7 +398,7 @@ impl WorkflowRun {
 
     /// Whether the run's cancellation applies to a step. Nothing runs for a deleted task.
     pub(super) fn stops(&self, planned: &PlannedStep) -> bool {
-        let cleans_up = planned.step.cleans_up() && !planted::has(Bug::SkippedCleanUp);
+        let cleans_up = planned.step.cleans_up() && !Bug::SkippedCleanUp.is_planted();
         self.stopped.is_some_and(|cause| cause == CancelCause::TaskDeleted || !cleans_up)
     }
 
@@ -497,7 +497,7 @@ impl WorkflowRun {
         state.rollout.failures += u32::from(status.is_failure() && planned.each_host.is_some());
         match item {
             None => state.status = Some(status),
-            Some(_) if status.is_failure() && !planted::has(Bug::ForgottenItemFailure) => {
+            Some(_) if status.is_failure() && !Bug::ForgottenItemFailure.is_planted() => {
                 state.unsuccessful = Some(Status::Failed);
             }
             Some(_) if status == Status::Cancelled => drop(state.unsuccessful.get_or_insert(status)),
@@ -541,14 +541,14 @@ impl WorkflowRun {
             state.kept_matrix = step.matrix;
             state.retry_items.extend(step.retry_items.iter().cloned());
             state.items = step.items.filter(|_| state.is_decided);
-            if !planted::has(Bug::RepeatedItem) {
+            if !Bug::RepeatedItem.is_planted() {
                 state.kept_items = step.succeeded.iter().copied().collect();
             }
-            for (item, result) in &step.results {
-                match self.plan.steps[usize::from(step.step)].step.extension.split {
-                    Some(count) if *item == SplitState::ITEM => state.keep_split(step, count, result),
-                    _ => state.add_result(*item, result),
-                }
+            for (item, result) in step.item_results() {
+                state.add_result(*item, result);
+            }
+            if let Some(count) = self.plan.steps[usize::from(step.step)].step.options.split {
+                state.keep_split(step, count);
             }
         }
 

@@ -11,7 +11,6 @@ use crate::event::Event;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::{CancelCause, Occurrence, Status};
 use crate::expression::Expression;
-use crate::extension::{EventExtension, RejectionExtension};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
@@ -24,7 +23,7 @@ use crate::workflow::{
 const CALLED_TASKS_MAX: usize = 16;
 
 pub(super) fn refused(skip: &StepSkip, refusal: SkipRefusal) -> Rejection {
-    Rejection::Extension(RejectionExtension::Unskippable(skip.name.clone(), refusal, Since))
+    Rejection::Unskippable { step: skip.name.clone(), refusal, since: Since }
 }
 
 impl WorkflowRun {
@@ -44,7 +43,7 @@ impl WorkflowRun {
     /// Checks that a step's `if` reads no result of a step that an operator has skipped.
     pub(super) fn check_skips_in_condition(&self, planned: &PlannedStep) -> Result<(), String> {
         self.check_unskipped(&planned.decision_reads, &|| {
-            let paths = planned.step.extension.expression.as_ref().map(Expression::paths).unwrap_or_default();
+            let paths = planned.step.options.expression.as_ref().map(Expression::paths).unwrap_or_default();
             let pointers = planned.step.condition.keys().map(|pointer| pointer.replace('/', "."));
             Vec::from_iter(pointers.chain(paths.iter().map(|path| path.join(".")))).join(" ")
         })
@@ -130,8 +129,8 @@ impl ApplyContext<'_> {
         run: ExecutionId,
         skip: &StepSkip,
     ) {
-        let skipped = EventExtension::StepSkipped(task, run, Box::new(skip.clone()), Since);
-        self.record(self.tenant, Event::Extension(skipped));
+        let skipped = Event::StepSkipped { task, run, skip: Box::new(skip.clone()), since: Since };
+        self.record(self.tenant, skipped);
     }
 
     /// The step that a skip names, unless a step of its kind can never be skipped.

@@ -7,16 +7,15 @@ use super::run::{StepState, WorkflowRun};
 use crate::event::{AttemptEnded, Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{Execution, Occurrence};
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::Replica;
-use crate::task::sealed::Sealed;
 use crate::workflow::KeptStep;
 use crate::workflow::split::{RECEIPT_PATH, SplitState, TestShard, receipt};
 
 impl WorkflowRun {
     /// Fixes the durations that a step's shards use, unless an earlier round has.
     pub(super) fn pin_history(&mut self, step: usize, history: u64) {
-        if self.plan.steps.get(step).is_some_and(|planned| planned.step.extension.split.is_some()) {
+        if self.plan.steps.get(step).is_some_and(|planned| planned.step.options.split.is_some()) {
             self.steps[step]
                 .split
                 .get_or_insert_with(|| Box::new(SplitState { history, ..SplitState::default() }));
@@ -24,7 +23,7 @@ impl WorkflowRun {
     }
 
     pub(super) fn shard(&self, step: usize, item: u32) -> Option<Box<TestShard>> {
-        let count = self.plan.steps[step].step.extension.split?;
+        let count = self.plan.steps[step].step.options.split?;
         let split = self.steps[step].split.as_ref()?;
         let receipt = split.receipts.get(&item.checked_div(count)?).copied();
         Some(Box::new(TestShard { index: item % count + 1, count, history: split.history, receipt }))
@@ -33,8 +32,8 @@ impl WorkflowRun {
 
 impl StepState {
     /// A combination that runs again as a whole may read another list.
-    pub(super) fn keep_split(&mut self, step: &KeptStep, count: u32, kept: &Sealed) {
-        let Some(earlier) = SplitState::of_kept(kept).filter(|_| !Defect::ForgottenSplit.is_planted()) else {
+    pub(super) fn keep_split(&mut self, step: &KeptStep, count: u32) {
+        let Some(earlier) = step.split().filter(|_| !Bug::ForgottenSplit.is_planted()) else {
             return;
         };
 
@@ -86,7 +85,7 @@ impl Replica {
         let (ended, receipt) = attempt_in(event)?;
         let run = self.workflow_run(open.run())?;
         let agreed = run.steps[step].split.as_ref()?.receipts.get(&combination)?;
-        if receipt == *agreed || Defect::UncomparedShards.is_planted() {
+        if receipt == *agreed || Bug::UncomparedShards.is_planted() {
             return None;
         }
 

@@ -178,7 +178,7 @@ impl ApplyContext<'_> {
         let expressions: Vec<_> = approvals
             .chain([planned])
             .chain(steps.iter().filter(|_| planned.is_set_up()))
-            .filter_map(|it| it.step.extension.expression.as_ref())
+            .filter_map(|it| it.step.options.expression.as_ref())
             .collect();
         if planned.step.condition.is_empty() && planned.step.matrix.is_empty() && expressions.is_empty() {
             return Json::null();
@@ -256,7 +256,7 @@ impl WorkflowRun {
     /// The result of a called or awaited run: an object with the results of its steps, as many as fit. A task without steps has
     /// that of its action.
     pub(super) fn result(&self) -> Option<Sealed> {
-        if self.plan.steps.last()?.step.extension.is_whole_task {
+        if self.plan.steps.last()?.step.options.is_whole_task {
             return self.steps.last()?.results.get(&0).cloned();
         }
 

@@ -24,7 +24,7 @@ use crate::expression::Expression;
 use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::json::Json;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::{JSON_BYTE_COST, VISIT_COST};
@@ -368,8 +368,7 @@ impl ApplyContext<'_> {
         if !has_values(values.at("/event/payload")?, expected) {
             return None;
         }
-        let Some(expression) = event.expression.as_ref().filter(|_| !Defect::UnfilteredWait.is_planted())
-        else {
+        let Some(expression) = event.expression.as_ref().filter(|_| !Bug::UnfilteredWait.is_planted()) else {
             return Some(whole.task);
         };
 

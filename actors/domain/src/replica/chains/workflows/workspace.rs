@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::run::WorkflowRun;
 use crate::execution::state::{Execution, Status};
 use crate::json::Json;
-use crate::planted::Defect;
+use crate::planted::Bug;
 use crate::replica::Replica;
 use crate::task::rules::Rules;
 use crate::task::sealed::Sealed;
@@ -27,8 +27,8 @@ impl WorkflowRun {
         let mut is_skipped = vec![false];
         for (planned, state) in self.plan.steps.iter().zip(&self.steps).skip(1) {
             let step = &planned.step;
-            let needs_successes = step.when == When::Succeeded && !step.extension.is_join && !step.is_finally;
-            let expression = step.extension.expression.as_ref().filter(|_| planned.decision_reads.is_empty());
+            let needs_successes = step.when == When::Succeeded && !step.options.is_join && !step.is_finally;
+            let expression = step.options.expression.as_ref().filter(|_| planned.decision_reads.is_empty());
             let skips = match state.status {
                 Some(status) => status == Status::Skipped && state.skip_cause != Some(SkipCause::Operator),
                 None => {
@@ -36,7 +36,7 @@ impl WorkflowRun {
                         || expression.is_some_and(|expression| expression.evaluate(values) == Ok(false))
                 }
             };
-            if !skips && (step.workspace().is_some() || step.extension.reads_commit) {
+            if !skips && (step.workspace().is_some() || step.options.reads_commit) {
                 return true;
             }
             is_skipped.push(skips);
@@ -51,7 +51,7 @@ impl WorkflowRun {
             _ => planned.rules.clone(),
         };
         match &self.workspace_host {
-            Some(host) if planned.step.shares_workspace() && !Defect::ScatteredWorkspace.is_planted() => {
+            Some(host) if planned.step.shares_workspace() && !Bug::ScatteredWorkspace.is_planted() => {
                 Arc::new(rules.in_workspace_on(host, planned.step.is_finally))
             }
             _ => rules,

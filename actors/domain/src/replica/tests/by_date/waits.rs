@@ -25,7 +25,7 @@ fn polling() -> World {
     let fail_if = expression("failure.exit_code == 2 || result.state == 'broken'");
     let poll = Poll { every: Span::minutes(1), within: Span::hours(1), until, fail_if };
     let mut step = work("poll");
-    step.extension.change(|extension| extension.poll = Some(Box::new(poll)));
+    step.options.change(|options| options.poll = Some(Box::new(poll)));
     started(vec![step])
 }
 

@@ -9,7 +9,6 @@ use crate::agent::{BatchSize, HostSelector, Hosts, IfOffline, Labels, RunOn};
 use crate::codec::{self, Since};
 use crate::deadline::Deadline;
 use crate::expression::{EXPRESSION_PATHS_MAX, Expression};
-use crate::extension::TriggerExtension;
 use crate::identifier::TaskId;
 use crate::limits::*;
 use crate::task::action::{Action, Completion, HttpAction, Operation, ProcessAction};
@@ -21,7 +20,7 @@ use crate::task::parameters::Parameter;
 use crate::task::retry_on::{Numbers, RetryOn};
 use crate::task::script::{InterpreterSource, Script};
 use crate::task::sealed::Sealed;
-use crate::task::trigger::{AfterCondition, Trigger};
+use crate::task::trigger::{AfterCondition, Trigger, TriggerOptions};
 use crate::timestamp::{Span, Timestamp};
 use crate::workflow::{
     Approval, AwaitedEvent, Axis, Call, CallAuthor, HostOrder, Poll, Step, StepWork, Wait, When, Workspace,
@@ -182,7 +181,7 @@ impl Case {
             Start::Chain => Trigger::After { tasks: vec![OTHER], condition: AfterCondition::AllDone },
             Start::Event => {
                 let paths = vec!["event.payload".to_owned(); filter_paths];
-                triggers.extend((1..=SCHEDULES_MAX).map(|number| TriggerExtension {
+                triggers.extend((1..=SCHEDULES_MAX).map(|number| TriggerOptions {
                     filter: self.expression(&paths, number == SCHEDULES_MAX),
                     parameters: Some(Sealed::in_clear(r#"{"n0":1}"#.into())),
                     dates: crate::schedule::DateRules { day_starts_at: 1, ..Default::default() },
@@ -200,13 +199,11 @@ impl Case {
                 parameter.from = Some(format!("/previous/result/p{}", number % self.producers()));
             }
         }
-        definition.extension.change(|extension| {
-            extension.has_env = true;
-            extension.offsets = Some(crate::schedule::ZoneOffsets::default());
-            extension.triggers = triggers;
-            extension.reads_previous = reads_previous;
-            extension.host_order = (self.items == Items::Rollout).then_some(HostOrder::ByHost);
-        });
+        definition.has_env = true;
+        definition.offsets = Some(crate::schedule::ZoneOffsets::default());
+        definition.trigger_options = triggers;
+        definition.reads_previous = reads_previous;
+        definition.host_order = (self.items == Items::Rollout).then_some(HostOrder::ByHost);
         definition
     }
 
@@ -246,18 +243,18 @@ impl Case {
         }
 
         let mut action = Action::Process(ProcessAction::new("/bin/sh"));
-        action.change_extension(|extension| {
-            extension.script = Some(Script::new("true", InterpreterSource::Default));
-            extension.inherited = ["A".into()].into();
-            extension.uses = Some("sql".into());
-            extension.credentials = ["url".into()].into();
-            extension.path = vec!["/opt/bin".into()];
-            extension.millicpus = Some(500);
-            extension.has_stdout_result = true;
-            extension.secrets_in_artifacts = vec!["a".into()];
-            extension.checkout = (has_workspace && self.work == Work::Workspace).then(Box::default);
-            extension.reboots = self.work == Work::Script && self.items == Items::Rollout;
-            extension.workspace = (has_workspace && self.work == Work::Workspace).then(|| Workspace {
+        action.change_setup(|setup| {
+            setup.script = Some(Script::new("true", InterpreterSource::Default));
+            setup.inherited = ["A".into()].into();
+            setup.uses = Some("sql".into());
+            setup.credentials = ["url".into()].into();
+            setup.path = vec!["/opt/bin".into()];
+            setup.millicpus = Some(500);
+            setup.has_stdout_result = true;
+            setup.secrets_in_artifacts = vec!["a".into()];
+            setup.checkout = (has_workspace && self.work == Work::Workspace).then(Box::default);
+            setup.reboots = self.work == Work::Script && self.items == Items::Rollout;
+            setup.workspace = (has_workspace && self.work == Work::Workspace).then(|| Workspace {
                 git: Some("/git".into()),
                 reference: Some("main".into()),
                 token: Some("{{secrets.a}}".into()),
@@ -286,7 +283,7 @@ impl Case {
                 parameters,
             };
             let mut step = Step { needs: producers.clone(), ..Step::new(name, StepWork::Approval(approval)) };
-            step.extension.change(|extension| extension.expression = self.expression(&self.paths(2), false));
+            step.options.change(|options| options.expression = self.expression(&self.paths(2), false));
             steps.push(step);
         }
         steps
@@ -325,9 +322,9 @@ impl Case {
             step.condition =
                 pointers.map(|path| (format!("/{}", path.replace('.', "/")), "2".into())).collect();
         } else if paths > 0 {
-            step.extension.change(|it| it.expression = self.expression(&self.paths(paths), is_first));
+            step.options.change(|it| it.expression = self.expression(&self.paths(paths), is_first));
         }
-        step.extension.change(|extension| extension.is_join = self.graph == Graph::Approvals);
+        step.options.change(|options| options.is_join = self.graph == Graph::Approvals);
         if self.work == Work::Http && self.items == Items::One {
             self.make_wait(&mut step, number);
         }
@@ -338,12 +335,12 @@ impl Case {
     fn make_wait(self, step: &mut Step, number: usize) {
         if number == 2 {
             let poll = Poll { every: Span::seconds(1), within: SPAN_MAX, until: None, fail_if: None };
-            step.extension.change(|extension| extension.poll = Some(Box::new(poll)));
+            step.options.change(|options| options.poll = Some(Box::new(poll)));
         } else if number == 3 {
             let expression = self.expression(&["event.payload".to_owned()], true);
             let event = AwaitedEvent { name: "push".into(), filter: BTreeMap::new(), expression };
             step.work = Wait::WORK;
-            step.extension.change(|extension| extension.wait = Some(Box::new(Wait::Event(event, SPAN_MAX))));
+            step.options.change(|options| options.wait = Some(Box::new(Wait::Event(event, SPAN_MAX))));
         }
     }
 
@@ -361,10 +358,10 @@ impl Case {
             .insert("y".into(), Axis::Values(format!("{:?}", Vec::from_iter(0..MATRIX_ITEMS_MAX / 2))));
         step.max_parallel = Some(MATRIX_PARALLEL_MAX);
         let long_number = |number: usize| [("y".to_owned(), format!("{number}.{}", "0".repeat(500)))].into();
-        step.extension.change(|extension| {
-            extension.exclude = (0..EXCLUSIONS_MAX).map(long_number).collect();
-            extension.split = Some(2);
-            extension.delivery = Some(Delivery::AtLeastOnce);
+        step.options.change(|options| {
+            options.exclude = (0..EXCLUSIONS_MAX).map(long_number).collect();
+            options.split = Some(2);
+            options.delivery = Some(Delivery::AtLeastOnce);
         });
         step
     }
@@ -425,10 +422,10 @@ pub(super) fn with_settings(action: Action) -> Definition {
 }
 
 fn with_step_settings(mut step: Step) -> Step {
-    step.extension.change(|extension| {
-        extension.description = "d".repeat(DESCRIPTION_BYTES_MAX);
-        extension.allows_failure = true;
-        extension.workspace = WorkspaceUse::None;
+    step.options.change(|options| {
+        options.description = "d".repeat(DESCRIPTION_BYTES_MAX);
+        options.allows_failure = true;
+        options.workspace = WorkspaceUse::None;
     });
     Step {
         timeout: Some(TIMEOUT_MAX),

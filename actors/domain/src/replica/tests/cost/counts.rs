@@ -142,7 +142,7 @@ fn grant(mut definition: Definition, request: &Request) {
     definition.title = Some("{{parameters.large}}".into());
     definition.overlap = Overlap::QueueAll;
     definition.resources = [("r0".into(), 1)].into();
-    definition.extension.change(|extension| extension.reads_previous = true);
+    definition.reads_previous = true;
 
     let mut world = World::for_cases();
     let pool = |capacity| Request::PutGate { gate: ConcurrencyLimit::Pool("r0".into()), capacity };

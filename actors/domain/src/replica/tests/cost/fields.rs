@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::cases::Case;
 use crate::agent::{HostSelector, Hosts};
 use crate::codec::{self, Since};
-use crate::extension::{ActionExtension, DefinitionExtension, StepExtension, TriggerExtension};
 use crate::identifier::TaskId;
 use crate::record::Hash;
 use crate::replica::tests::definition;
+use crate::task::action::ProgramSetup;
 use crate::task::definition::Definition;
 use crate::task::parameters::Parameter;
-use crate::task::trigger::Trigger;
-use crate::workflow::{Approval, Call, Step, StepWork, Workspace};
+use crate::task::trigger::{Trigger, TriggerOptions};
+use crate::workflow::{Approval, Call, Step, StepOptions, StepWork, Workspace};
 
 /// The digests of the values that each field has had.
 #[derive(Default)]
@@ -34,17 +34,17 @@ impl Seen {
             name, description, kind, trigger, action, inputs, timeout, execution_timeout, queue_timeout, retry, retry_on,
             circuit_breaker, misfire, overlap, delivery, priority, resources, jitter, calendars, labels, start_at, end_at,
             max_runs, max_concurrent, pause_after_failures, notify, author, max_losses, deadline, parameters, hosts,
-            lost_after, offline, delete_after, keep_executions, per_key, title, extension
+            lost_after, offline, delete_after, keep_executions, per_key, title, has_env, trigger_options,
+            reads_previous, host_order, offsets; has_special_values, keep_artifacts, has_own_run_limit
         } }
-        note! { self, &*definition.extension, DefinitionExtension { has_env, triggers, reads_previous, host_order, offsets; has_special_values, keep_artifacts, has_own_run_limit } }
-        for (_, extension) in definition.triggers() {
-            note! { self, extension, TriggerExtension { filter, parameters, dates } }
+        for (_, options) in definition.triggers() {
+            note! { self, options, TriggerOptions { filter, parameters, dates } }
         }
         for parameter in definition.parameters.values() {
             note! { self, parameter, Parameter { schema, default, from } }
         }
         for action in definition.action.leaves() {
-            note! { self, action.extension(), ActionExtension { script, inherited, workspace, reboots, uses, path, checkout, millicpus, secrets_in_artifacts, credentials, has_stdout_result } }
+            note! { self, action.setup(), ProgramSetup { script, inherited, workspace, reboots, uses, path, checkout, millicpus, secrets_in_artifacts, credentials, has_stdout_result } }
         }
         definition.workspace().into_iter().for_each(|workspace| self.workspace(workspace));
         definition.hosts.iter().for_each(|hosts| self.hosts(hosts));
@@ -54,9 +54,9 @@ impl Seen {
     fn step(&mut self, step: &Step) {
         note! { self, step, Step {
             name, work, needs, when, condition, matrix, max_parallel, timeout, retry, retry_on, max_losses, resources,
-            hosts, is_finally, extension
+            hosts, is_finally, options
         } }
-        note! { self, &*step.extension, StepExtension {
+        note! { self, &*step.options, StepOptions {
             description, is_join, allows_failure, expression, exclude, workspace, split, wait, poll, delivery; is_whole_task, reads_commit, rollout
         } }
         match &step.work {

@@ -70,14 +70,7 @@ impl World {
             gate: ConcurrencyLimit::Pool(name.into()),
             capacity: CAPACITY_MAX,
         }));
-        let calendar = Calendar {
-            description: String::new(),
-            mode: Default::default(),
-            timezone: None,
-            days: Vec::new(),
-            windows: Vec::new(),
-            extension: Default::default(),
-        };
+        let calendar = Calendar { ..Calendar::default() };
         let put = |name: String| Request::PutCalendar { name: name.into(), calendar: calendar.clone() };
         requests.extend(names("c", CALENDARS_PER_TASK_MAX).map(put));
 

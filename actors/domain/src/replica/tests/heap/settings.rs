@@ -4,7 +4,6 @@ use super::*;
 use crate::agent::instance::{Instance, InstanceReport, InstanceRequest};
 use crate::agent::loan::{LoanChange, LoanRequest};
 use crate::alert::{AlertFinding, AlertRequest};
-use crate::extension::RequestExtension;
 use crate::grant::Grant;
 use crate::hook::{Hook, HookCredentials, HookRequest, Verification};
 use crate::incident::{Destination, Detail, IncidentRequest, Kind, Log, Policy, Signal, Subject};
@@ -153,7 +152,7 @@ fn hosts() -> Vec<Case> {
                 Since,
             ));
             let terms = PauseTerms { until: None, reason: Some(sentence(item).into()) };
-            world.submit(Request::Extension(RequestExtension::DrainAgent(name, terms, Since)));
+            world.submit(Request::DrainAgent { name, terms, since: Since });
         }),
         Case::new("instances of agents", |world, item| {
             let report = InstanceReport::of(Instance::new(1, None, Span(1), sentence(item).into()));
@@ -257,7 +256,7 @@ fn watching() -> Vec<Case> {
         Case::new("quarantines", |world, item| {
             let exemption = Exemption::new(Target::Case(item.name().into()), None, &sentence(item));
             let change = Box::new(ExemptionChange::Set(exemption));
-            world.submit(Request::Extension(RequestExtension::Exemption(change, SHARED, Since)));
+            world.submit(Request::Exemption { change, task: SHARED, since: Since });
         })
         .after(|world, _| world.define(SHARED, &manual())),
     ]

@@ -8,8 +8,9 @@ impl World {
     }
 
     fn resolve_day(&mut self, task: TaskId, day: i64) {
-        let request = RequestExtension::Resolve(task, Timestamp(day * DAY), "known".into(), Since);
-        self.client(Request::Extension(request)).expect("resolved");
+        let request =
+            Request::Resolve { task, at: Timestamp(day * DAY), reason: "known".into(), since: Since };
+        self.client(request).expect("resolved");
     }
 }
 

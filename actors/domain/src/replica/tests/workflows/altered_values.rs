@@ -25,8 +25,7 @@ fn error_of(first: Step, last: Step) -> Option<String> {
 
 fn only_if(expression: &str) -> Step {
     let mut last = step("last", &[]);
-    last.extension
-        .change(|it| it.expression = Some(Expression::parse(expression, &["steps"]).expect("valid")));
+    last.options.change(|it| it.expression = Some(Expression::parse(expression, &["steps"]).expect("valid")));
     last
 }
 
@@ -63,7 +62,7 @@ fn a_poll_does_not_wait_for_a_value_that_was_cut() {
     let until = Expression::parse("result.body.state == 'done'", &["result"]).ok();
     let poll = Poll { every: Span::seconds(1), within: Span::minutes(1), until, fail_if: None };
     let mut first = step("first", &[]);
-    first.extension.change(|it| it.poll = Some(poll.into()));
+    first.options.change(|it| it.poll = Some(poll.into()));
 
     let error = error_of(first, step("last", &[])).expect("an error");
     assert!(error.starts_with("poll: cannot read result.body.state"), "{error}");

@@ -3,10 +3,10 @@
 use super::*;
 use crate::capability::Capability;
 use crate::expression::{EXPRESSION_PATHS_MAX, Expression};
-use crate::extension::TriggerExtension;
 use crate::json::Json;
 use crate::limits::{READ_RESULTS_BYTES_MAX, SCHEDULES_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::task::action::ProcessAction;
+use crate::task::trigger::TriggerOptions;
 use crate::workflow::{Call, Workspace};
 
 const PRODUCERS: usize = READ_RESULTS_BYTES_MAX / STEP_RESULTS_BYTES_MAX + 1;
@@ -31,7 +31,7 @@ fn parsed(expression: &str) -> Option<Expression> {
 }
 
 fn only_if(expression: &str, mut step: Step) -> Step {
-    step.extension.change(|extension| extension.expression = parsed(expression));
+    step.options.change(|options| options.expression = parsed(expression));
     step
 }
 
@@ -48,7 +48,7 @@ fn after_large_results(last: Step, parameters: BTreeMap<String, Parameter>) -> W
     steps.push(Step { needs: names.clone(), ..last });
     let mut task = Definition { parameters, ..workflow(steps) };
     let reads_previous = !task.parameters.is_empty();
-    task.extension.change(|extension| extension.reads_previous = reads_previous);
+    task.reads_previous = reads_previous;
 
     let mut world = World::with_worker(8);
     let declared = [("a".into(), Parameter { schema: "{}".into(), default: None, from: None })].into();
@@ -103,8 +103,7 @@ fn the_status_of_a_step_does_not_count_as_its_result() {
 fn a_set_up_runs_if_it_would_take_too_long_to_find_that_no_step_needs_it() {
     let first_step = |steps: usize| {
         let mut action = Action::Process(ProcessAction::new("/bin/true"));
-        action
-            .change_extension(|it| it.workspace = Some(Workspace { is_local: true, ..Workspace::default() }));
+        action.change_setup(|it| it.workspace = Some(Workspace { is_local: true, ..Workspace::default() }));
         let expression = any_empty(EXPRESSION_PATHS_MAX, |_| "parameters.large".into());
         let step =
             |number| only_if(&expression, Step::new(format!("s{number}"), StepWork::Action(action.clone())));
@@ -140,9 +139,7 @@ fn an_event_does_not_match_filters_that_compare_too_much_of_it() {
     let event = Trigger::Event { name: "push".into(), filter: BTreeMap::new() };
     let trigger = Trigger::Schedules { schedules: vec![event; SCHEDULES_MAX], since: Since };
     let mut listener = Definition { trigger, ..definition() };
-    listener.extension.change(|it| {
-        it.triggers = vec![TriggerExtension { filter, ..TriggerExtension::default() }; SCHEDULES_MAX]
-    });
+    listener.trigger_options = vec![TriggerOptions { filter, ..TriggerOptions::default() }; SCHEDULES_MAX];
 
     let started = |bytes: usize| {
         let mut world = World::new();

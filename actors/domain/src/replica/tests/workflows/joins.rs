@@ -6,18 +6,18 @@ use crate::json::Json;
 use crate::workflow::Matrix;
 
 fn join(mut step: Step) -> Step {
-    step.extension.change(|extension| extension.is_join = true);
+    step.options.change(|options| options.is_join = true);
     step
 }
 
 fn tolerated(mut step: Step) -> Step {
-    step.extension.change(|extension| extension.allows_failure = true);
+    step.options.change(|options| options.allows_failure = true);
     step
 }
 
 fn only_if(text: &str, mut step: Step) -> Step {
-    step.extension
-        .change(|extension| extension.expression = Some(Expression::parse(text, &["steps"]).expect("valid")));
+    step.options
+        .change(|options| options.expression = Some(Expression::parse(text, &["steps"]).expect("valid")));
     step
 }
 

@@ -17,7 +17,7 @@ fn rollout(batch: u32) -> Definition {
     ]);
     definition.hosts =
         Some(Hosts { batch: vec![BatchSize::Hosts(batch)], stop_after_failures: Some(1), ..each() }.into());
-    definition.extension.change(|extension| extension.host_order = Some(HostOrder::ByHost));
+    definition.host_order = Some(HostOrder::ByHost);
     definition
 }
 

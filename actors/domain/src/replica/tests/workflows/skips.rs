@@ -1,7 +1,6 @@
 //! Skips by an operator, and the rule that a run succeeds only with all of its steps.
 
 use super::*;
-use crate::extension::{RejectionExtension, RequestExtension};
 use crate::workflow::{Call, Plan, SkipCause, SkipRefusal, StepEnd, StepSkip, Wait as StepWait};
 
 fn skip_of(step: u16, name: &str) -> Box<StepSkip> {
@@ -9,7 +8,7 @@ fn skip_of(step: u16, name: &str) -> Box<StepSkip> {
 }
 
 fn refused(name: &str, refusal: SkipRefusal) -> Result<Accepted, Rejection> {
-    Err(Rejection::Extension(RejectionExtension::Unskippable(name.into(), refusal, Since)))
+    Err(Rejection::Unskippable { step: name.into(), refusal, since: Since })
 }
 
 fn blocked(step: u16) -> KeptStep {
@@ -17,19 +16,19 @@ fn blocked(step: u16) -> KeptStep {
 }
 
 fn allowed(mut step: Step) -> Step {
-    step.extension.change(|extension| extension.allows_failure = true);
+    step.options.change(|options| options.allows_failure = true);
     step
 }
 
 fn pause() -> Step {
     let mut pause = Step::new("pause", StepWait::WORK);
-    pause.extension.change(|extension| extension.wait = Some(Box::new(StepWait::Duration(Span::hours(1)))));
+    pause.options.change(|options| options.wait = Some(Box::new(StepWait::Duration(Span::hours(1)))));
     pause
 }
 
 impl World {
     fn skip_open_step(&mut self, run: ExecutionId, step: u16, name: &str) -> Result<Accepted, Rejection> {
-        self.client(Request::Extension(RequestExtension::SkipStep(run, skip_of(step, name), Since)))
+        self.client(Request::SkipStep { run, skip: skip_of(step, name), since: Since })
     }
 
     fn skip_in_retry(

@@ -9,10 +9,10 @@ const PASSED: AttemptOutcome = AttemptOutcome::Succeeded(None);
 
 fn suite() -> Definition {
     let mut test = over(Axis::Values("[0,1,2]".into()), step("test", &[]));
-    test.extension.change(|extension| {
-        extension.split = Some(2);
-        extension.allows_failure = true;
-        extension.exclude = vec![[("n".into(), "1".into())].into()];
+    test.options.change(|options| {
+        options.split = Some(2);
+        options.allows_failure = true;
+        options.exclude = vec![[("n".into(), "1".into())].into()];
     });
     workflow(vec![test])
 }
@@ -61,10 +61,10 @@ fn a_shard_with_another_list_fails_the_run_despite_allow_failure_and_a_retry() {
     assert_eq!(status_of_last(&world, TASK), Some(Status::Failed));
 
     let agreed = receipt(&artifacts("a")).expect("a receipt");
-    let results = vec![SplitState { history: 7, receipts: [(0, agreed), (1, agreed)].into() }.to_kept()];
+    let split = SplitState { history: 7, receipts: [(0, agreed), (1, agreed)].into() };
     world.retry_workflow(
         &before,
-        vec![KeptStep { succeeded: vec![0], results, ..kept(0, Status::Cancelled) }],
+        vec![KeptStep { succeeded: vec![0], ..kept(0, Status::Cancelled) }.with_split(Some(split))],
         None,
     );
     assert_eq!(world.open_step(&shard(0, 2)).options().shard.as_ref().map(|it| it.history), Some(7));

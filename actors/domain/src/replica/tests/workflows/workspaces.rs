@@ -8,9 +8,9 @@ use crate::workflow::Workspace;
 
 fn sharing(name: &str, needs: &[&str]) -> Step {
     let mut action = Action::Process(ProcessAction::new(format!("/bin/{name}")));
-    action.change_extension(|it| it.workspace = Some(Workspace { is_shared: true, ..Workspace::default() }));
+    action.change_setup(|it| it.workspace = Some(Workspace { is_shared: true, ..Workspace::default() }));
     let mut step = Step { work: StepWork::Action(action), ..step(name, needs) };
-    step.extension.change(|extension| extension.allows_failure = true);
+    step.options.change(|options| options.allows_failure = true);
     step
 }
 

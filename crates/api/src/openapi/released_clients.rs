@@ -1,7 +1,5 @@
-//! Fields that the first release documented by mistake. They stay so that clients generated from that
-//! document still compile.
-//!
-//! Invariant: none of them was ever accepted or returned. Each says so and is deprecated.
+//! Keeps programs compiling that use a client generated from an earlier description. Nothing here describes
+//! behaviour: the added fields were never accepted or returned, and each says so and is deprecated.
 
 use escapement_domain::collecting::CollectTree as _;
 use serde_json::{Map, Value, json};
@@ -34,7 +32,7 @@ fn object(properties: Map<String, Value>) -> Value {
     json!({ "type": "object", "description": DEPRECATION_NOTE, "deprecated": true, "properties": properties })
 }
 
-/// Adds the legacy fields to a document's schemas.
+/// Adds the released fields and names to a document's schemas.
 pub(super) fn add_to(schemas: &mut Value) {
     let mut report = fields(&REPORT_FIELDS);
     report.insert("failure".into(), object(fields(&["class", "code"])));
@@ -52,18 +50,19 @@ pub(super) fn add_to(schemas: &mut Value) {
     }
     // Responses always have both fields, and generated clients declare them as required.
     schemas["CircuitBreaker"]["required"] = json!(["failure_threshold", "open_for"]);
-    // Response fields may be sent back, and are ignored.
-    for (sent, returned, names) in [
-        ("PoolCapacity", "/Pool/allOf/1", ["held_by", "waiting_by"]),
-        ("LimitCapacity", "/Limit", ["running_by", "waiting_by"]),
-    ] {
-        for name in names {
-            let field =
-                schemas.pointer(&format!("{returned}/properties/{name}")).cloned().unwrap_or_default();
-            schemas[sent]["properties"][name] = field;
-        }
-    }
     flatten_task(schemas);
+
+    // No operation refers to it, but generated clients export each schema as a type.
+    schemas["List_AgentInput"] = json!({
+        "type": "object",
+        "description": "`AgentInputs` without its links.",
+        "deprecated": true,
+        "properties": {
+            "items": { "type": "array", "items": schemas["AgentInput"], "description": "The files." },
+            "next_cursor": schemas["AgentInputs"]["properties"]["next_cursor"],
+        },
+        "required": ["items"],
+    });
 }
 
 /// Describes a task as one flat object, as the first release did.
