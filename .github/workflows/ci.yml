@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 120
     # The tests use Debian's packages, and create namespaces and containers.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -30,8 +30,8 @@ jobs:
         uses: actions/cache@v4
         with:
           path: /var/cache/escapement-ci
-          key: crates-rust-1.95-${{ hashFiles('Cargo.lock', '**/Cargo.toml', '.cargo/config.toml', '.ci/setup') }}
-          restore-keys: crates-rust-1.95-
+          key: crates-rust-1.100-${{ hashFiles('Cargo.lock', '**/Cargo.toml', '.cargo/config.toml', '.ci/setup') }}
+          restore-keys: crates-rust-1.100-
       - run: .ci/run
         env:
           ESCAPEMENT_CI_CACHE: /var/cache/escapement-ci

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 300
     # The packages are installed in namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
