@@ -14,7 +14,7 @@ use escapement_domain::codec::CodecError;
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::limits::GRANTS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::snapshot::{Snapshot, SnapshotError};
 use escapement_domain::response::CommandResponse;
 use escapement_domain::start::StartRequest;
@@ -51,8 +51,8 @@ pub(crate) fn weight_of(record: &Record) -> usize {
 
 /// The replicated state on this node.
 #[derive(Debug)]
-pub struct Machine {
-    state: RwLock<Replica>,
+pub struct LocalReplica {
+    state: RwLock<ClusterState>,
     applied: watch::Sender<u64>,
     /// Index of the last snapshot restore.
     restored: AtomicU64,
@@ -64,10 +64,10 @@ pub struct Machine {
     is_held: AtomicBool,
 }
 
-impl Default for Machine {
+impl Default for LocalReplica {
     fn default() -> Self {
         Self {
-            state: RwLock::new(Replica::default()),
+            state: RwLock::new(ClusterState::default()),
             applied: watch::Sender::new(0),
             restored: AtomicU64::new(0),
             recorded: AtomicU64::new(0),
@@ -104,7 +104,7 @@ fn estimated_records(command: &Command) -> usize {
     }
 }
 
-impl Machine {
+impl LocalReplica {
     /// As [`with_schedules`]. Other requests than fires and backfills do not wait for the state.
     pub(crate) fn with_schedules(&self, origin: &Origin, request: Request) -> Request {
         let has_instants = matches!(
@@ -122,12 +122,12 @@ impl Machine {
         self.is_held.store(true, Ordering::Relaxed);
     }
 
-    /// Ends a [hold](Machine::hold).
+    /// Ends a [hold](LocalReplica::hold).
     pub fn release(&self) {
         self.is_held.store(false, Ordering::Relaxed);
     }
 
-    /// Whether the state is [held](Machine::hold).
+    /// Whether the state is [held](LocalReplica::hold).
     pub fn is_held(&self) -> bool {
         self.is_held.load(Ordering::Relaxed)
     }
@@ -155,7 +155,7 @@ impl Machine {
                 Ok(command) => state.apply(index, &command, &mut records),
                 Err(error) => {
                     tracing::error!(index, %error, "rejected an unreadable command in the log");
-                    Replica::refuse_unreadable(index, &error)
+                    ClusterState::refuse_unreadable(index, &error)
                 }
             })
             .map(|response: CommandResponse| Bytes::from(response.encode()))
@@ -174,8 +174,8 @@ impl Machine {
         drop(state);
     }
 
-    /// Reads the state. This blocks applying entries, so use [`Machine::freeze`] for long reads.
-    pub fn read<T>(&self, reader: impl FnOnce(&Replica) -> T) -> T {
+    /// Reads the state. This blocks applying entries, so use [`LocalReplica::freeze`] for long reads.
+    pub fn read<T>(&self, reader: impl FnOnce(&ClusterState) -> T) -> T {
         reader(&self.state.read())
     }
 
@@ -219,7 +219,7 @@ impl Machine {
     /// them.
     pub fn subscribe<T>(
         &self,
-        reader: impl FnOnce(&Replica, u64) -> T,
+        reader: impl FnOnce(&ClusterState, u64) -> T,
     ) -> (T, mpsc::UnboundedReceiver<Applied>) {
         let (sender, receiver) = mpsc::unbounded_channel();
         let state = self.state.read();
@@ -242,12 +242,12 @@ impl Machine {
     /// # Errors
     /// [`SnapshotError`]; the state is as it was.
     pub fn restore(&self, index: u64, reader: &mut dyn Read) -> Result<(), SnapshotError> {
-        self.replace(index, Replica::restore(reader)?);
+        self.replace(index, ClusterState::restore(reader)?);
         Ok(())
     }
 
     /// Replaces the state with one taken at `index`.
-    pub fn replace(&self, index: u64, restored: Replica) {
+    pub fn replace(&self, index: u64, restored: ClusterState) {
         let mut state = self.state.write();
         *state = restored;
         self.restored.store(index, Ordering::SeqCst);
@@ -262,7 +262,7 @@ impl Machine {
     /// Any error from `settle`.
     pub fn settle<E>(
         &self,
-        settle: impl FnOnce(&mut Replica, u64) -> Result<Vec<Record>, E>,
+        settle: impl FnOnce(&mut ClusterState, u64) -> Result<Vec<Record>, E>,
     ) -> Result<(), E> {
         let mut state = self.state.write();
         let index = self.applied() + 1;
@@ -312,8 +312,8 @@ mod tests {
             poison.push(changed.into());
         }
         poison.push([vec![VERSION], vec![0xff; 256 * 1024]].concat().into());
-        let machine = Machine::default();
-        let replica = Machine::default();
+        let machine = LocalReplica::default();
+        let replica = LocalReplica::default();
         let responses = machine.apply(1, &poison).expect("applied");
         assert_eq!(Ok(&responses), replica.apply(1, &poison).as_ref());
         let refused = |bytes: &Bytes| {
@@ -331,7 +331,7 @@ mod tests {
     /// Another version may understand the command, so rejecting it would diverge from those replicas.
     #[test]
     fn a_command_of_another_version_stops_the_replica_before_anything_of_its_entry_is_applied() {
-        let machine = Machine::default();
+        let machine = LocalReplica::default();
         let mut foreign = join().to_vec();
         foreign[0] = VERSION + 1;
         let error = machine.apply(7, &[join(), foreign.into()]).expect_err("not of this program");

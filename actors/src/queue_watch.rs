@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 
 /// A queue, by tenant name and queue name.
 pub type QueueKey = (Arc<str>, Arc<str>);
@@ -49,7 +49,7 @@ impl fmt::Debug for QueueWatch {
 impl QueueWatch {
     /// Starts watching the state on the current `LocalSet`.
     #[must_use]
-    pub fn start(machine: &Arc<Machine>) -> Self {
+    pub fn start(machine: &Arc<LocalReplica>) -> Self {
         let watch = Self(Arc::default());
         let rows = Arc::downgrade(&watch.0);
         let machine_of_task = Arc::downgrade(machine);
@@ -102,7 +102,7 @@ impl QueueWatch {
 }
 
 /// Wakes as many waiters as there are available executions. Returns `None` if the watch was dropped.
-fn wake_waiters(rows: &Weak<WaitLists>, machine: &Weak<Machine>) -> Option<()> {
+fn wake_waiters(rows: &Weak<WaitLists>, machine: &Weak<LocalReplica>) -> Option<()> {
     let rows = rows.upgrade()?;
     let machine = machine.upgrade()?;
     if !rows.0.lock().rows.is_empty() {
@@ -112,7 +112,7 @@ fn wake_waiters(rows: &Weak<WaitLists>, machine: &Weak<Machine>) -> Option<()> {
 }
 
 impl WaitLists {
-    fn wake(&self, replica: &Replica) {
+    fn wake(&self, replica: &ClusterState) {
         let rows = &mut self.0.lock().rows;
         let queues = replica.queue();
         // Iterate the smaller side: there may be thousands of queues with workers and no work, or the

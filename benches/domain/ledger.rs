@@ -12,7 +12,7 @@ use escapement_domain::ledger::{Day, Key, Ledger, NoRows, Source, Verdict};
 use escapement_domain::record::{Hash, Record, RecordHeader};
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -67,7 +67,7 @@ fn year_of_successes() -> Vec<Record> {
         slot: 0,
         task: TASK,
         owner: "ann".into(),
-        rules: Box::new(Rules::of(&definition)),
+        rules: Box::new(SchedulingRules::of(&definition)),
         definition: Sealed::definition(&definition),
         created_at,
         next: Some(FIRST.start()),

@@ -10,11 +10,11 @@ use escapement_domain::command::{
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{CommandId, Incarnation, NodeId, TaskId};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Accepted;
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::{Definition, Overlap};
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -29,7 +29,7 @@ const WORKER: (NodeId, Incarnation) = (NodeId(1), Incarnation(11));
 /// A replica with its last log index and its clock.
 #[derive(Clone, Debug)]
 pub(crate) struct World {
-    pub(crate) replica: Replica,
+    pub(crate) replica: ClusterState,
     pub(crate) now: i64,
     index: u64,
     commands: u128,
@@ -39,7 +39,7 @@ pub(crate) struct World {
 impl World {
     /// An empty world.
     pub(crate) fn empty() -> Self {
-        Self { replica: Replica::default(), now: START_MS, index: 0, commands: 0, reports: 0 }
+        Self { replica: ClusterState::default(), now: START_MS, index: 0, commands: 0, reports: 0 }
     }
 
     /// A world with one worker that has `slots` slots.
@@ -180,7 +180,7 @@ pub(crate) fn definition(number: usize) -> Definition {
 fn new_task(number: usize, next: i64) -> NewTask {
     let definition = definition(number);
     let task = TaskId::from_parts(START_MS.cast_unsigned(), (number as u128) << 64);
-    let rules = Box::new(Rules::of(&definition));
+    let rules = Box::new(SchedulingRules::of(&definition));
     let sealed = Sealed::definition(&definition);
     NewTask {
         task,

@@ -18,7 +18,7 @@ use crate::failure::Latch;
 use crate::identity::{DataDirectory, Open};
 use crate::integrity::SyncMark;
 use crate::log::LogStore;
-use crate::machine::{Machine, Progress};
+use crate::machine::{Progress, StateMachineAdapter};
 use crate::member::{Member, NodeId};
 use crate::memory::{MemoryDisk, MemoryLog};
 use crate::options::Options;
@@ -60,14 +60,16 @@ impl Frozen for Nothing {
     }
 }
 
-fn machine(snapshots: Arc<dyn SnapshotStore>) -> Machine {
-    Machine::new(Arc::new(Nothing), snapshots, Progress::new(), Latch::new(), Open::new(None))
+fn machine(snapshots: Arc<dyn SnapshotStore>) -> StateMachineAdapter {
+    StateMachineAdapter::new(Arc::new(Nothing), snapshots, Progress::new(), Latch::new(), Open::new(None))
 }
 
 struct Builder<L>(PhantomData<fn() -> L>);
 
-impl StoreBuilder<Consensus, LogStore, Machine, tempfile::TempDir> for Builder<LogStore> {
-    async fn build(&self) -> Result<(tempfile::TempDir, LogStore, Machine), StorageError<Consensus>> {
+impl StoreBuilder<Consensus, LogStore, StateMachineAdapter, tempfile::TempDir> for Builder<LogStore> {
+    async fn build(
+        &self,
+    ) -> Result<(tempfile::TempDir, LogStore, StateMachineAdapter), StorageError<Consensus>> {
         let directory = tempfile::tempdir().unwrap();
         let options = Options { log_file_bytes: 4_096, ..Options::new("suite") };
         let log =
@@ -80,8 +82,10 @@ impl StoreBuilder<Consensus, LogStore, Machine, tempfile::TempDir> for Builder<L
 /// Makes logs and snapshots that are encrypted.
 struct Encrypted;
 
-impl StoreBuilder<Consensus, LogStore, Machine, tempfile::TempDir> for Encrypted {
-    async fn build(&self) -> Result<(tempfile::TempDir, LogStore, Machine), StorageError<Consensus>> {
+impl StoreBuilder<Consensus, LogStore, StateMachineAdapter, tempfile::TempDir> for Encrypted {
+    async fn build(
+        &self,
+    ) -> Result<(tempfile::TempDir, LogStore, StateMachineAdapter), StorageError<Consensus>> {
         let place = tempfile::tempdir().unwrap();
         let options = Options { log_file_bytes: 4_096, ..Options::new("suite") };
         let directory = DataDirectory::open(place.path(), "suite", 1).unwrap();
@@ -94,8 +98,8 @@ impl StoreBuilder<Consensus, LogStore, Machine, tempfile::TempDir> for Encrypted
     }
 }
 
-impl StoreBuilder<Consensus, MemoryLog, Machine, ()> for Builder<MemoryLog> {
-    async fn build(&self) -> Result<((), MemoryLog, Machine), StorageError<Consensus>> {
+impl StoreBuilder<Consensus, MemoryLog, StateMachineAdapter, ()> for Builder<MemoryLog> {
+    async fn build(&self) -> Result<((), MemoryLog, StateMachineAdapter), StorageError<Consensus>> {
         let disk = MemoryDisk::new();
         Ok((
             (),
@@ -109,9 +113,9 @@ async fn check<L, G>()
 where
     L: RaftLogStorage<Consensus>,
     G: Send + Sync,
-    Builder<L>: StoreBuilder<Consensus, L, Machine, G>,
+    Builder<L>: StoreBuilder<Consensus, L, StateMachineAdapter, G>,
 {
-    Suite::<Consensus, L, Machine, Builder<L>, G>::test_all(Builder(PhantomData)).await.unwrap();
+    Suite::<Consensus, L, StateMachineAdapter, Builder<L>, G>::test_all(Builder(PhantomData)).await.unwrap();
 }
 
 #[tokio::test]
@@ -121,7 +125,7 @@ async fn the_log_on_disk_conforms() {
 
 #[tokio::test]
 async fn the_encrypted_log_conforms() {
-    Suite::<Consensus, LogStore, Machine, Encrypted, _>::test_all(Encrypted).await.unwrap();
+    Suite::<Consensus, LogStore, StateMachineAdapter, Encrypted, _>::test_all(Encrypted).await.unwrap();
 }
 
 #[tokio::test]

@@ -19,13 +19,13 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::barrier::Barrier;
-use crate::change::{Change, ChangeError};
+use crate::change::{ChangeError, GroupChange};
 use crate::consensus::{Consensus, Metrics};
 use crate::failure::{Failure, Latch};
 use crate::identity::DataDirectory;
 use crate::integrity::{Guard, LiveLog, Volume};
 use crate::log::PendingSyncs;
-use crate::machine::{Machine, Progress};
+use crate::machine::{Progress, StateMachineAdapter};
 use crate::member::{Address, GroupId, Member, NodeId};
 use crate::options::{Options, OptionsError};
 use crate::proposer::{Committed, ProposeError, Proposer};
@@ -35,7 +35,7 @@ use crate::status::{self, Leadership, Status};
 use crate::transport::{Lane, Peer, Transport, TransportError};
 use crate::wire::{self, Request, Response};
 
-pub(crate) type Raft = openraft::Raft<Consensus, Machine>;
+pub(crate) type Raft = openraft::Raft<Consensus, StateMachineAdapter>;
 
 /// Why a group did not start.
 #[derive(Debug, thiserror::Error)]
@@ -321,7 +321,7 @@ impl Group {
     /// [`ChangeError`].
     #[boxed]
     pub async fn add_learner(&self, node: NodeId, address: Address) -> Result<(), ChangeError> {
-        self.inner.change(Change::AddLearner { node, address }).await
+        self.inner.change(GroupChange::AddLearner { node, address }).await
     }
 
     /// Lets a learner vote that has caught up.
@@ -330,7 +330,7 @@ impl Group {
     /// [`ChangeError`].
     #[boxed]
     pub async fn promote(&self, node: NodeId) -> Result<(), ChangeError> {
-        self.inner.change(Change::Promote { node }).await
+        self.inner.change(GroupChange::Promote { node }).await
     }
 
     /// Removes a node permanently. A leader hands over first.
@@ -339,7 +339,7 @@ impl Group {
     /// [`ChangeError`].
     #[boxed]
     pub async fn remove_node(&self, node: NodeId) -> Result<(), ChangeError> {
-        self.inner.change(Change::Remove { node }).await
+        self.inner.change(GroupChange::Remove { node }).await
     }
 
     /// Transfers leadership to the given voter, or to the most up-to-date one.
@@ -348,7 +348,7 @@ impl Group {
     /// [`ChangeError`].
     #[boxed]
     pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), ChangeError> {
-        self.inner.change(Change::TransferLeadership { to }).await
+        self.inner.change(GroupChange::TransferLeadership { to }).await
     }
 
     /// Stops, and returns when the storage is closed. The other nodes see it as a crash: hand the

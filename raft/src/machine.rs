@@ -93,7 +93,7 @@ impl Progress {
 }
 
 /// Adapts the application to openraft's state machine trait.
-pub(crate) struct Machine {
+pub(crate) struct StateMachineAdapter {
     replicated: Arc<dyn Replicated>,
     snapshots: Arc<dyn SnapshotStore>,
     progress: Arc<Progress>,
@@ -103,7 +103,7 @@ pub(crate) struct Machine {
     _open: Open,
 }
 
-impl Machine {
+impl StateMachineAdapter {
     pub(crate) fn new(
         replicated: Arc<dyn Replicated>,
         snapshots: Arc<dyn SnapshotStore>,
@@ -178,7 +178,7 @@ impl Drop for PanicGuard<'_> {
     }
 }
 
-impl RaftStateMachine<Consensus> for Machine {
+impl RaftStateMachine<Consensus> for StateMachineAdapter {
     type SnapshotData = Handle;
     type SnapshotBuilder = Builder;
 
@@ -274,7 +274,7 @@ fn current(snapshots: &Arc<dyn SnapshotStore>) -> Result<Option<(SnapshotMeta, H
     }
 }
 
-impl Machine {
+impl StateMachineAdapter {
     fn install_failed(&self, error: InstallError) -> io::Error {
         match error {
             InstallError::Snapshot(error) => snapshot_failed(&self.latch, error),

@@ -156,10 +156,10 @@ impl Proposer {
 /// One entry in flight.
 struct Entry {
     callers: Vec<Pending>,
-    outcome: Outcome,
+    outcome: ProposalOutcome,
 }
 
-enum Outcome {
+enum ProposalOutcome {
     Done(ClientWriteResult<Consensus>),
     /// The core dropped it; it may or may not have been written.
     Dropped,
@@ -250,8 +250,8 @@ impl Worker {
         };
         async move {
             let outcome = match submitted {
-                Err(fatal) => Outcome::Refused(fatal),
-                Ok(()) => outcome.await.map_or(Outcome::Dropped, Outcome::Done),
+                Err(fatal) => ProposalOutcome::Refused(fatal),
+                Ok(()) => outcome.await.map_or(ProposalOutcome::Dropped, ProposalOutcome::Done),
             };
             Entry { callers, outcome }
         }
@@ -261,26 +261,26 @@ impl Worker {
         let Entry { callers, outcome } = entry;
         // Sending fails only if the caller gave up.
         match outcome {
-            Outcome::Done(Ok(written)) => {
+            ProposalOutcome::Done(Ok(written)) => {
                 let index = written.log_id.index;
                 let term = written.log_id.leader_id.term;
                 for (caller, answer) in callers.into_iter().zip(written.data.0) {
                     drop(caller.reply.send(Ok(Committed { index, term, answer })));
                 }
             }
-            Outcome::Done(Err(error)) => {
+            ProposalOutcome::Done(Err(error)) => {
                 for caller in callers {
                     let refusal = self.refusal(&error, caller.since);
                     drop(caller.reply.send(Err(refusal)));
                 }
             }
-            Outcome::Dropped => {
+            ProposalOutcome::Dropped => {
                 for caller in callers {
                     let unknown = self.unknown(caller.since);
                     drop(caller.reply.send(Err(unknown)));
                 }
             }
-            Outcome::Refused(fatal) => {
+            ProposalOutcome::Refused(fatal) => {
                 for caller in callers {
                     drop(caller.reply.send(Err(self.stopped(&fatal))));
                 }

@@ -16,7 +16,7 @@ use crate::identity::{DataDirectory, Open};
 use crate::inbound::Inbound;
 use crate::integrity::{DirectoryVolume, Guard, LiveLog, Note, Prepared, Survey, SyncMark, Volume, prepare};
 use crate::log::{LiveFiles, LogBackend, LogStore, PendingSyncs};
-use crate::machine::{Machine, Progress};
+use crate::machine::{Progress, StateMachineAdapter};
 use crate::memory::MemoryDisk;
 use crate::network::Network;
 use crate::options::Options;
@@ -153,7 +153,8 @@ impl Group {
         let progress = Progress::new();
         let watched_storage = open.watch();
         let application = Arc::downgrade(&replicated);
-        let machine = Machine::new(replicated, snapshots.clone(), progress.clone(), latch.clone(), open);
+        let machine =
+            StateMachineAdapter::new(replicated, snapshots.clone(), progress.clone(), latch.clone(), open);
         let group = Arc::new(OnceLock::new());
         let stop = CancellationToken::new();
         let network = Network {

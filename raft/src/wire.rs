@@ -8,7 +8,7 @@ use bytes::Bytes;
 use openraft::raft::AppendError;
 use serde::{Deserialize, Serialize};
 
-use crate::change::{Change, ChangeError};
+use crate::change::{ChangeError, GroupChange};
 use crate::codec::{self, CodecError, Record};
 use crate::consensus::{
     self, AppendRequest, AppendResult, LogId, SnapshotResponse, TransferRequest, TransferResponse, Vote,
@@ -42,7 +42,7 @@ pub(crate) enum Request {
     /// Requests a read index from the leader, covering everything committed before the request.
     ReadIndex,
     /// Asks the leader to change the membership or to hand over.
-    Change(Change),
+    Change(GroupChange),
     /// Exchanges log positions between two nodes.
     Report(Box<Report>),
 }

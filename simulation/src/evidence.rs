@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::identifier::{CommandId, ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::rate::Rate;
 use escapement_domain::record::{Hash, Record};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::definition::Definition;
@@ -66,7 +66,7 @@ pub enum ClientRequest {
     /// Retry a run of a chain from where it failed.
     RetryRun(ExecutionId),
     /// Skip or move an upcoming occurrence.
-    ChangeOccurrence(TaskId, Timestamp, Change),
+    ChangeOccurrence(TaskId, Timestamp, OccurrenceOverride),
     /// Backfill a past range with this concurrency.
     Backfill(TaskId, (Timestamp, Timestamp), u32),
     /// Replace the tenant's calendar.
@@ -372,7 +372,7 @@ pub struct Evidence {
     /// When each entry with records was first applied on any node, in simulated ms.
     pub committed: BTreeMap<u64, u64>,
     /// The state of a node at the end.
-    pub last: Replica,
+    pub last: ClusterState,
     /// The clients' operations.
     pub operations: Vec<Operation>,
     /// Attempts.

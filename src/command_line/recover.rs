@@ -18,7 +18,7 @@ use escapement_client::system::RandomBits;
 use escapement_client::table::Sheet;
 use escapement_domain::command::Command;
 use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_executor::keep_files_private;
 use escapement_raft::SurvivingDisk;
 use escapement_security::DataKeys;
@@ -98,7 +98,7 @@ fn missing_events(data: &Path, keys: Option<DataKeys>, remains: &SurvivingDisk) 
     let Some(mut snapshot) = remains.state().map_err(|error| unreadable(&error))? else { return Ok(0) };
     // Skip the leading index.
     snapshot.read_exact(&mut [0; 8]).map_err(|error| unreadable(&error))?;
-    let state = Replica::restore(&mut snapshot).map_err(|error| unreadable(&error))?;
+    let state = ClusterState::restore(&mut snapshot).map_err(|error| unreadable(&error))?;
     let options = StorageOptions { keys: keys.clone(), ..StorageOptions::default() };
     let storage = SledStorage::open(&data.join("store"), &options);
     let storage = Arc::new(storage.map_err(|error| unreadable(&error))?);

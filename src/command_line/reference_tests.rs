@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clap::Command;
 use escapement_actors::ports::DiskUse;
-use escapement_telemetry::{HttpLabels, Metrics, Outcome, SpanOutcome, StatusClass};
+use escapement_telemetry::{ExecutionEnding, HttpLabels, Metrics, SpanOutcome, StatusClass};
 
 /// Everything after this line in a page is generated.
 const MARK: &str = "<!-- Generated from here on: UPDATE_EXPECT=1 cargo test --lib reference_tests -->\n";
@@ -83,7 +83,7 @@ fn every_metric_is_listed() {
     metrics.disk_used_is(DiskUse::default());
     metrics.problems.set_unhealthy_tasks("failed", 0);
     metrics.problems.set_problems("failed", 0);
-    metrics.execution_ended(Outcome::Succeeded);
+    metrics.execution_ended(ExecutionEnding::Succeeded);
     metrics.spans(SpanOutcome::Exported, 1);
     metrics.http_answered(
         HttpLabels { method: "GET", route: "/", status: StatusClass::of(200) },

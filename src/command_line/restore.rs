@@ -22,7 +22,7 @@ use escapement_client::system::{self, RandomBits};
 use escapement_client::table::{Sheet, Table};
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_executor::keep_files_private;
 use escapement_raft::{Address, Foundation};
 use escapement_security::{DataKeys, Vault, create_secret, random_secret};
@@ -198,7 +198,7 @@ impl RestoreCommand {
         let files = Arc::new(DiskFiles::below(&node.data).encrypted_with(keys));
         let target = RestoreTarget { foundation, storage, files, address: &address };
         let mut rewound = Rewound::default();
-        let inspect = |state: &Replica| {
+        let inspect = |state: &ClusterState| {
             if !state.supports(Capability::TokenOffset) {
                 note(&format!(
                     "warning: storage.format is below {}, so fencing tokens go back to those of the backup, \
@@ -294,7 +294,7 @@ struct Watermark {
     value: Value,
 }
 
-fn watermarks_of(state: &Replica) -> Vec<Watermark> {
+fn watermarks_of(state: &ClusterState) -> Vec<Watermark> {
     let mut all = Vec::new();
     for task in state.tasks().iter().filter(|task| task.rules.has_parameters) {
         let Ok(definition) = task.definition.open_definition() else { continue };
@@ -339,7 +339,7 @@ fn credentials_text(advice: &str, credentials: &[&Credential]) -> String {
     if credentials.is_empty() { String::new() } else { format!("\n{advice}\n{table}") }
 }
 
-fn credentials_of(state: &Replica) -> Vec<Credential> {
+fn credentials_of(state: &ClusterState) -> Vec<Credential> {
     let mut all = Vec::new();
     for (number, tenant) in (0..).map(TenantId).zip(state.tenants()) {
         let keys = state.security().api_keys_of(number).map(|(name, _)| (API_KEY_KIND, name));

@@ -3,7 +3,7 @@
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_domain::record::Hash;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::shard::{Location, ShardRequest, ShardStep};
 use escapement_service::shards::{PeerTenants, ShardLink as _};
 
@@ -41,7 +41,7 @@ pub(super) fn peer_tenants(config: &Config, skipped: &[String]) -> Result<PeerTe
 }
 
 /// Reports the tenants that have left or arrived since the backup, and returns the steps that record their locations.
-pub(super) fn relocations(peers: &PeerTenants, own: &str, state: &Replica) -> Vec<ShardRequest> {
+pub(super) fn relocations(peers: &PeerTenants, own: &str, state: &ClusterState) -> Vec<ShardRequest> {
     for tenant in peers.missing(own, state) {
         note(&format!(
             "warning: tenant {tenant} moved here after the backup and is missing; import it from a backup of its former shard"

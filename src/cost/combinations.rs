@@ -1,7 +1,7 @@
 //! Generated combinations of features, each at its limit: no request and no log entry may cost their product.
 
 use bytes::Bytes;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_cost::{check_steps, step};
 use escapement_documents::tasks::ManualStart;
 use escapement_domain::codec::{Since, VERSION};
@@ -11,7 +11,7 @@ use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::record::Hash;
 use escapement_domain::response::{Accepted, CommandResponse};
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timer::{DueTime, NewTimer, TimerRequest};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -203,13 +203,13 @@ fn quiet_workflow() -> Definition {
 
 /// The state machine, with one command in each entry.
 struct Log {
-    machine: Machine,
+    machine: LocalReplica,
     index: u64,
 }
 
 impl Log {
     fn new(version: u8) -> Self {
-        let mut log = Self { machine: Machine::default(), index: 0 };
+        let mut log = Self { machine: LocalReplica::default(), index: 0 };
         log.apply(None, Request::AdoptFormat { version, since: Since });
         log
     }
@@ -235,7 +235,7 @@ impl Log {
         let definition =
             &Definition { name: format!("{} {id}", definition.name.unscoped()).into(), ..definition.clone() };
         let (task, rules, definition) =
-            (TaskId(id as u128), Box::new(Rules::of(definition)), Sealed::definition(definition));
+            (TaskId(id as u128), Box::new(SchedulingRules::of(definition)), Sealed::definition(definition));
         let new = NewTask { task, rules, definition, created_at: NOW, next: None, paused: false };
         assert_eq!(
             self.apply(Some(tenant), Request::CreateTasks(vec![new])),

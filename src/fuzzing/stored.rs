@@ -18,7 +18,7 @@ use escapement_domain::codec;
 use escapement_domain::command::Command;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::record::{Hash, Record, digest_of, link_encoded, version_of};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::Timestamp;
 use escapement_store::{MemoryFiles, MemoryStorage};
 
@@ -166,7 +166,8 @@ pub(super) fn output_pack_seeds() -> Vec<Vec<u8>> {
 pub(super) fn snapshot(input: &[u8]) -> bool {
     let with_length = |part: &&[u8]| [&(part.len() as u64).to_be_bytes(), *part].concat();
     let stream: Vec<u8> = split(input).iter().flat_map(with_length).collect();
-    let restores = |mut bytes: &[u8]| Replica::restore(&mut bytes).map(|state| state.state_hash()).is_ok();
+    let restores =
+        |mut bytes: &[u8]| ClusterState::restore(&mut bytes).map(|state| state.state_hash()).is_ok();
     restores(input) | restores(&stream) | Command::decode(input).is_ok()
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::{ArtifactKey, Clock as _};
 use escapement_actors::projection::Projections;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -95,7 +95,7 @@ type UploadsInUse = RefCell<BTreeMap<(TenantId, TaskId), Option<BTreeMap<Executi
 #[derive(Clone)]
 pub(super) struct ArtifactUpkeep {
     artifacts: DiskArtifacts,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     projections: Projections,
     service: Service,
     keep: Duration,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::{Clock, Entropy};
 use escapement_actors::projection::Projections;
 use escapement_audit::backup::{Contents, Rotation};
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 /// Lets a task write backups of the cluster on the node that runs it.
 pub(super) fn backups(
     cluster: Arc<str>,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     read_models: Projections,
     clock: Arc<dyn Clock>,
     vault: Vault,

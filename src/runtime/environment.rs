@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{ArtifactStore, Clock, Entropy, Executor, Executors};
 use escapement_actors::projection::{Projections, Pruned};
@@ -54,7 +54,7 @@ pub(super) fn build_environment(
     Credentials { keys, vault, mail, is_temporary }: Credentials<'_>,
     Telemetry { metrics, spans }: Telemetry<'_>,
     NodeDisk { disk_space, artifacts }: NodeDisk,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     reloader: Option<Arc<Reloader>>,
 ) -> NodeEnvironment {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
@@ -183,7 +183,7 @@ pub(super) fn find_warnings(config: &Config, node_config: &NodeConfig) -> Vec<St
 
 /// The built-in housekeeping operation, which prunes expired data on the node that runs it.
 fn housekeeping(
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     projections: Projections,
     clock: Arc<dyn Clock>,
     retention: Retention,

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::projection::Projections;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::replica::Deletion;
@@ -22,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The stores that hold tenant data on a node.
 pub(super) struct Eraser {
-    pub(super) machine: Arc<Machine>,
+    pub(super) machine: Arc<LocalReplica>,
     pub(super) projections: Projections,
     pub(super) group: Group,
     /// The data directory.

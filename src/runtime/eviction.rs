@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_agent::{WORKSPACES, disk_usage, paced};
 use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::{ExecutionId, TenantId};
@@ -50,7 +50,7 @@ pub(super) struct Eviction(ProgramFiles, io::Result<()>);
 
 impl Eviction {
     /// Without the state, it names the tenant by its number.
-    pub(super) fn log(&self, machine: Option<&Machine>) {
+    pub(super) fn log(&self, machine: Option<&LocalReplica>) {
         let Self(ProgramFiles { path, bytes, tenant, run, .. }, result) = self;
         let name = |id| machine?.read(|replica| Some(replica.tenant_name(id)?.to_string()));
         let tenant = tenant.map(|id| name(id).unwrap_or_else(|| format!("#{}", id.0)));
@@ -122,7 +122,7 @@ fn choose(mut files: Vec<ProgramFiles>, lack: u64, allowance: u64) -> Vec<Progra
 }
 
 /// Evicts on a thread of its own, because it walks and removes trees, until the node is dropped.
-pub(super) fn start_evicting(data: PathBuf, machine: &Arc<Machine>, disk_space: Arc<DiskSpaceWatch>) {
+pub(super) fn start_evicting(data: PathBuf, machine: &Arc<LocalReplica>, disk_space: Arc<DiskSpaceWatch>) {
     let machine = Arc::downgrade(machine);
     let work = move || {
         while machine.strong_count() > 0 {
@@ -135,7 +135,7 @@ pub(super) fn start_evicting(data: PathBuf, machine: &Arc<Machine>, disk_space: 
 }
 
 /// Evicts what is needed now, and returns how long to wait.
-fn relieve(data: &Path, machine: &Weak<Machine>, disk_space: &DiskSpaceWatch) -> Duration {
+fn relieve(data: &Path, machine: &Weak<LocalReplica>, disk_space: &DiskSpaceWatch) -> Duration {
     let shortage = || {
         let (usable, reserve) = disk_space.usable_and_reserve()?;
         let lack = reserve.saturating_add(reserve / MARGIN_PART).saturating_sub(usable);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::Clock;
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::failure::FailureClass;
@@ -23,7 +23,7 @@ const LINES_PER_TASK_MAX: u32 = 5;
 
 /// See the [module](self).
 pub(super) struct FailureLog {
-    machine: Weak<Machine>,
+    machine: Weak<LocalReplica>,
     clock: Arc<dyn Clock>,
     window: Window,
 }
@@ -53,7 +53,7 @@ impl Window {
 }
 
 impl FailureLog {
-    pub(super) fn new(machine: Weak<Machine>, clock: Arc<dyn Clock>) -> Self {
+    pub(super) fn new(machine: Weak<LocalReplica>, clock: Arc<dyn Clock>) -> Self {
         Self { machine, clock, window: Window::default() }
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use escapement_actors::agent::AgentDependencies;
 use escapement_actors::concurrency;
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_agent::{
     DiskLedger, DiskSupervisors, HostSettings, InputSource, RequestError, TRAVERSABLE, create_directory,
     input_source, sample_host, sweeping_workspaces_on,
@@ -53,7 +53,7 @@ struct Host {
     labels: Arc<Labels>,
     directory: PathBuf,
     disk_space: Arc<DiskSpaceWatch>,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     service: Service,
     settings: watch::Receiver<HostSettings>,
     stop: CancellationToken,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_node::assembly::Node;
 use escapement_raft::{Group, Options, ReadError};
 
@@ -22,7 +22,7 @@ const SNAPSHOT_COPIES: u64 = 2;
 /// See the [module](self).
 pub(super) struct LogCompaction {
     group: Group,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     disk_space: Arc<DiskSpaceWatch>,
     /// The data directory.
     data: PathBuf,

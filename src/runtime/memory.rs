@@ -11,7 +11,7 @@ use escapement_agent::memory_total;
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::memory::MemoryRequest;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_node::assembly::Node;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,7 +69,7 @@ pub(super) fn keep_limits_current(
     }
 }
 
-fn log_high_accounts(state: &Replica) {
+fn log_high_accounts(state: &ClusterState) {
     for (number, tenant) in (0..).map(TenantId).zip(state.tenants()) {
         let high =
             state.high_account(Some(number)).filter(|it| !it.is_cluster || number == TenantId::CLUSTER);

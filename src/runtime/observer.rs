@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::SubmitError;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::{Leadership, Observer};
 use escapement_domain::event::{AttemptEnded, Event};
 use escapement_domain::identifier::NodeId;
@@ -12,7 +12,7 @@ use escapement_domain::record::Record;
 use escapement_domain::timestamp::Span;
 use escapement_node::clock::SystemClock;
 use escapement_raft::Group;
-use escapement_telemetry::{Metrics, Outcome};
+use escapement_telemetry::{ExecutionEnding, Metrics};
 use parking_lot::Mutex;
 
 use super::failure_log::FailureLog;
@@ -81,7 +81,7 @@ pub(super) fn sample_raft_on_scrape(group: Group, metrics: &Metrics) {
 /// Counts executions and attempts that end, and logs failed executions, until the state is dropped. Only the
 /// leader does, so that a sum over the nodes counts each once. A workflow counts as one execution, and the
 /// attempts are those of its steps.
-pub(super) async fn count_outcomes(machine: Arc<Machine>, metrics: Metrics) {
+pub(super) async fn count_outcomes(machine: Arc<LocalReplica>, metrics: Metrics) {
     let ((), mut entries) = machine.subscribe(|_, _| ());
     let mut failures = FailureLog::new(Arc::downgrade(&machine), Arc::new(SystemClock));
     drop(machine);
@@ -123,14 +123,14 @@ fn ended(event: &Event) -> Option<&AttemptEnded> {
 }
 
 /// The outcome of an execution, if the event ends one.
-fn outcome(event: &Event) -> Option<Outcome> {
+fn outcome(event: &Event) -> Option<ExecutionEnding> {
     Some(match event {
-        Event::TaskCompleted { .. } => Outcome::Succeeded,
-        Event::TaskFailed { .. } => Outcome::Failed,
-        Event::TaskTimedOut { .. } => Outcome::TimedOut,
-        Event::TaskCancelled { .. } => Outcome::Cancelled,
-        Event::TaskLost { .. } => Outcome::Lost,
-        Event::TaskSkipped { .. } => Outcome::Skipped,
+        Event::TaskCompleted { .. } => ExecutionEnding::Succeeded,
+        Event::TaskFailed { .. } => ExecutionEnding::Failed,
+        Event::TaskTimedOut { .. } => ExecutionEnding::TimedOut,
+        Event::TaskCancelled { .. } => ExecutionEnding::Cancelled,
+        Event::TaskLost { .. } => ExecutionEnding::Lost,
+        Event::TaskSkipped { .. } => ExecutionEnding::Skipped,
         _ => return None,
     })
 }

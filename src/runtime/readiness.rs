@@ -8,7 +8,7 @@ use std::time::Duration;
 use escapement_domain::agent::node_host;
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_node::assembly::Node;
 use futures::future::LocalBoxFuture;
 
@@ -35,8 +35,8 @@ pub(super) fn registration(node: &Node, config: &NodeConfig) -> LocalBoxFuture<'
 
         let host = (TenantId::CLUSTER, node_host(id));
         let lacks_host =
-            |state: &Replica| state.supports(Capability::Agents) && state.agents().get(&host).is_none();
-        let lacks_memory = |state: &Replica| {
+            |state: &ClusterState| state.supports(Capability::Agents) && state.agents().get(&host).is_none();
+        let lacks_memory = |state: &ClusterState| {
             state.supports(Capability::MemoryLimits) && !state.node_memory().contains_key(&id)
         };
         let optional = async {

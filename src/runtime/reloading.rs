@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use escapement_actors::concurrency;
 use escapement_agent::HostSettings;
 use escapement_domain::configuration::Settings;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_http::ServerControl;
 use escapement_node::assembly::Node;
 use escapement_security::{DataKeys, Keys};
@@ -147,7 +147,7 @@ impl Reloader {
     fn apply_file(&self, state: &mut State, components: &Components) -> Result<Vec<String>, String> {
         let found = Loaded::new(Config::load(&self.path).map_err(|error| error.to_string())?);
         let abilities = ReloadCapabilities {
-            capacity: components.machine.read(Replica::can_reconfigure_workers),
+            capacity: components.machine.read(ClusterState::can_reconfigure_workers),
             cors: components.server.has_cors(),
         };
         let mut changes = Changes::between(&state.loaded, &found, abilities);

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use actix_web::web;
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::persistence::Failure;
 use escapement_actors::ports::Clock;
 use escapement_actors::projection::{Projections, Pruned, PrunedEvents};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::shard::original_of;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_node::assembly::Node;
@@ -97,7 +97,7 @@ impl Retention {
     }
 
     /// Prunes, and maintains the rollups of what remains, for the lifetime of the node.
-    pub(super) async fn run(self, machine: Arc<Machine>, projections: Projections, timer: PruneTimer) {
+    pub(super) async fn run(self, machine: Arc<LocalReplica>, projections: Projections, timer: PruneTimer) {
         tokio::join!(
             self.prune_periodically(&machine, &projections, &timer),
             prune_tasks_periodically(&machine, &projections),
@@ -105,7 +105,7 @@ impl Retention {
         );
     }
 
-    async fn prune_periodically(self, machine: &Machine, projections: &Projections, timer: &PruneTimer) {
+    async fn prune_periodically(self, machine: &LocalReplica, projections: &Projections, timer: &PruneTimer) {
         let pause = (self.executions.min(self.output).min(self.verdicts) / RUNS_PER_PERIOD)
             .clamp(PRUNE_INTERVAL_MIN, PRUNE_INTERVAL_MAX);
         loop {
@@ -123,7 +123,7 @@ impl Retention {
     /// Prunes expired data now, and returns how much was removed.
     pub(super) async fn enforce(
         self,
-        machine: &Machine,
+        machine: &LocalReplica,
         projections: &Projections,
         clock: &dyn Clock,
     ) -> Result<Pruned, String> {
@@ -167,23 +167,23 @@ impl Retention {
 }
 
 /// Many attempts share one output file, so any legal hold or move keeps all output.
-fn may_prune_output(state: &Replica) -> bool {
+fn may_prune_output(state: &ClusterState) -> bool {
     state.legal_holds().is_empty() && moving_chains(state).is_empty()
 }
 
 /// The tenants whose events may be pruned. A task's events are stored among its tenant's, so a hold on it keeps them all.
-fn prunable_chains(state: &Replica) -> Vec<TenantId> {
+fn prunable_chains(state: &ClusterState) -> Vec<TenantId> {
     let tenants = (0..).map(TenantId).take(state.tenants().len());
     tenants.filter(|tenant| !state.legal_holds().has_any(*tenant) && !state.is_moving(*tenant)).collect()
 }
 
 /// The hash chains that are being moved. Their tenants' legal holds and retention periods may be on the other shard.
-fn moving_chains(state: &Replica) -> BTreeSet<TenantId> {
+fn moving_chains(state: &ClusterState) -> BTreeSet<TenantId> {
     (0..).map(TenantId).take(state.tenants().len()).filter(|tenant| state.is_moving(*tenant)).collect()
 }
 
 /// The `keep_executions` of the tasks that set it and have run.
-async fn own_retentions(machine: &Machine) -> BTreeMap<(TenantId, TaskId), Span> {
+async fn own_retentions(machine: &LocalReplica) -> BTreeMap<(TenantId, TaskId), Span> {
     let mut found = BTreeMap::new();
     for chunk in
         (0..).map_while(|index: usize| machine.read(|state| state.tasks().chunks().get(index).cloned()))
@@ -211,7 +211,7 @@ async fn prune_tasks(
     Ok(removed)
 }
 
-async fn prune_tasks_periodically(machine: &Machine, projections: &Projections) {
+async fn prune_tasks_periodically(machine: &LocalReplica, projections: &Projections) {
     let mut took = Duration::ZERO;
     loop {
         tokio::time::sleep((took * TASKS_INTERVAL_FACTOR).clamp(TASKS_INTERVAL_MIN, PRUNE_INTERVAL_MAX))
@@ -241,7 +241,7 @@ pub(super) struct EventRetention {
     keep: KeepEvents,
     history_bytes: Option<u64>,
     data: PathBuf,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     projections: Projections,
     service: Service,
     /// Held while events are pruned, because compaction snapshots are staged under one name.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::Clock as _;
 use escapement_actors::projection::Projections;
 use escapement_agent::allocator;
@@ -546,7 +546,7 @@ async fn enter_cluster(node: &Node, config: &NodeConfig, membership: Membership)
 }
 
 /// Samples the gauges once per second.
-async fn sample_gauges(machine: Arc<Machine>, projections: Projections, metrics: Metrics) {
+async fn sample_gauges(machine: Arc<LocalReplica>, projections: Projections, metrics: Metrics) {
     let number = |value: usize| i64::try_from(value).unwrap_or(i64::MAX);
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::web;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::Clock as _;
 use escapement_actors::projection::{Projections, ScrubCursor, ScrubStep};
 use escapement_domain::shard::Residency;
@@ -53,7 +53,7 @@ pub(super) struct Scrub {
     keep_output: Duration,
     /// The data directory.
     data: PathBuf,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     projections: Projections,
     group: Group,
     metrics: Metrics,

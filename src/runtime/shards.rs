@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::sync::Arc;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_domain::record::Hash;
 use escapement_http::{HttpShardLink, ServeOptions, ServerHandle, serve_linked};
 use escapement_node::clock::{SystemClock, SystemEntropy};
@@ -16,8 +16,8 @@ use super::run_error::{RunError, system};
 use crate::config::{Config, KeySource};
 
 /// The state of a shard is held from the start, until [`serve_api`] has compared it with the others.
-pub(super) fn new_machine(config: &Config) -> Arc<Machine> {
-    let machine = Arc::<Machine>::default();
+pub(super) fn new_machine(config: &Config) -> Arc<LocalReplica> {
+    let machine = Arc::<LocalReplica>::default();
     if config.shards.is_some() {
         machine.hold();
     }

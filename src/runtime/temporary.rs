@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Executors, Finished, OutputChunk, OutputSink,
 };
@@ -134,7 +134,7 @@ async fn serve(
     let node_config = config.node(NODE)?;
     let vault = Vault::parse(&random_secret(&SystemEntropy)).map_err(failed)?;
     let metrics = Metrics::new(NODE.0);
-    let machine = Arc::<Machine>::default();
+    let machine = Arc::<LocalReplica>::default();
     let (disk, _) = open_disk(config, node_config, None, &vault, &metrics)?;
     let credentials = Credentials { keys: &keys, vault, mail: None, is_temporary: true };
     let telemetry = Telemetry { metrics: &metrics, spans: &Spans::default() };

@@ -15,7 +15,7 @@ use escapement_domain::event::Event;
 use escapement_domain::execution::state::Holder;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::Timestamp;
 use escapement_simulation::evidence::{
@@ -200,7 +200,7 @@ impl Case {
         u64::try_from(ms - self.epoch).unwrap_or(0)
     }
 
-    fn evidence(&self, records: Vec<Record>, last: Replica) -> Evidence {
+    fn evidence(&self, records: Vec<Record>, last: ClusterState) -> Evidence {
         let attempts = self.attempts(&records);
         let committed = self.committed(&records, &attempts);
         let span = |(from, to): &(i64, i64)| (self.relative_ms(*from), self.relative_ms(*to));
@@ -357,7 +357,7 @@ fn common_end(logs: &[Vec<Record>]) -> Timestamp {
 }
 
 /// The state that a stopped node's records replay to.
-fn folded(data: &Path, until: Timestamp) -> Replica {
+fn folded(data: &Path, until: Timestamp) -> ClusterState {
     let node = Archive::open(data).expect("it opens");
     let options = ReplayOptions { until: Some(ReplayUntil::Instant(until)), ..ReplayOptions::default() };
     replay(&node, &options, &mut Vec::new(), &mut |_, _| ()).expect("it replays").replica

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::projection::Projections;
 use escapement_domain::command::Command;
 use escapement_domain::timestamp::Timestamp;
@@ -80,7 +80,7 @@ fn codec() {
 fn history() {
     let runtime = Builder::new_current_thread().enable_time().build().expect("a runtime");
     let local = LocalSet::new();
-    let machine = Arc::new(Machine::default());
+    let machine = Arc::new(LocalReplica::default());
     let mut world = World::empty();
     let mut index = 0;
     let prepare = |world: &mut World, command: &Command| {

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use crate::execution::artifact::Artifact;
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::Occurrence;
 use crate::json::quoted;
 use crate::record::Hash;
@@ -34,7 +34,7 @@ impl StepPath {
 
     /// The place of an execution in its own run. A step that stands for a plain task has none.
     #[must_use]
-    pub fn of(occurrence: Occurrence, binding: Option<&Binding>) -> Self {
+    pub fn of(occurrence: Occurrence, binding: Option<&ExecutionInputs>) -> Self {
         let item = if let Occurrence::Step { item, .. } = occurrence { item } else { None };
         match binding {
             Some(binding) if item.is_some() || !binding.options.is_whole_task => {

@@ -192,7 +192,7 @@ pub struct Rerun {
     pub date: Day,
     /// Whether it includes what has consumed the task's result.
     pub is_downstream: bool,
-    /// The confirmed [list](crate::replica::Replica::rerun_list), which begins with the task.
+    /// The confirmed [list](crate::replica::ClusterState::rerun_list), which begins with the task.
     pub starts: Vec<RerunStart>,
 }
 

@@ -14,15 +14,15 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::day::Day;
-use crate::execution::binding::{Binding, StartOptions};
+use crate::execution::binding::{ExecutionInputs, StartOptions};
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::json::Json;
-use crate::ledger::{Entry, Outcome, Resolution, Verdict};
+use crate::ledger::{Entry, EntryOutcome, Resolution, Verdict};
 use crate::planted::Bug;
 use crate::task::definition::Definition;
 use crate::task::parameters::{Parameter, by_name};
-use crate::task::rules::{Rules, Timing};
+use crate::task::rules::{SchedulingRules, Timing};
 use crate::timestamp::Timestamp;
 
 /// The values of parameters, by name.
@@ -85,7 +85,7 @@ pub struct RunRole {
 impl RunRole {
     /// The role that a binding records.
     #[must_use]
-    pub fn of(binding: Option<&Binding>) -> Self {
+    pub fn of(binding: Option<&ExecutionInputs>) -> Self {
         let options = StartOptions::of(binding);
         let kind = binding.map_or(RunKind::Regular, |binding| binding.kind);
         let StartOptions { dates, is_again, is_dated_step, predecessor, .. } = *options;
@@ -98,7 +98,7 @@ impl RunRole {
     }
 
     /// Records it in a binding, which is created only if that is needed.
-    pub fn store(self, binding: &mut Option<Arc<Binding>>) {
+    pub fn store(self, binding: &mut Option<Arc<ExecutionInputs>>) {
         if self == Self::of(binding.as_deref()) {
             return;
         }
@@ -148,7 +148,7 @@ impl Execution {
     }
 }
 
-impl Rules {
+impl SchedulingRules {
     /// Whether the task has no schedule of its own. Nearly all runs of such a task may be extra.
     #[must_use]
     pub fn is_on_demand(&self) -> bool {
@@ -212,7 +212,9 @@ impl Closure {
         match entry.verdict() {
             Verdict::Done | Verdict::Late => Some(Self::Done(entry.execution(task))),
             Verdict::Resolved => entry.resolution().cloned().map(Self::Resolved),
-            Verdict::Pending if entry.outcome == Outcome::Open => Some(Self::UnderWay(entry.execution(task))),
+            Verdict::Pending if entry.outcome == EntryOutcome::Open => {
+                Some(Self::UnderWay(entry.execution(task)))
+            }
             Verdict::Pending => Some(Self::Coming),
             Verdict::Failed | Verdict::Missing | Verdict::Excused => None,
         }

@@ -15,7 +15,7 @@ use crate::day::Day;
 use crate::execution::state::Execution;
 use crate::identifier::ExecutionId;
 use crate::json::Json;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::chains::AttemptValues;
 use crate::replica::pool_members::Members;
 use crate::schedule::calendar::Calendar;
@@ -167,7 +167,7 @@ pub struct RunValues {
 impl RunValues {
     /// Those of an open execution; `None` if its action can use none of them.
     #[must_use]
-    pub fn of(replica: &Replica, open: &Execution, site: &str) -> Option<Self> {
+    pub fn of(replica: &ClusterState, open: &Execution, site: &str) -> Option<Self> {
         let run = replica.step_of(open).map_or(open, |(whole, ..)| whole);
         if !open.rules.requirement.is_program() && !run.definition.may_use(Capability::Scripts) {
             return None;

@@ -9,11 +9,11 @@ use escapement_domain::codec::{Since, VERSION};
 use escapement_domain::command::{Client, Command, Due, NewTask, Origin, Request};
 use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::limits::{CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Accepted;
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -43,7 +43,7 @@ fn new_task(number: usize) -> NewTask {
     };
     NewTask {
         task: TaskId::from_parts(NOW.0.cast_unsigned(), (number as u128) << 64),
-        rules: Box::new(Rules::of(&definition)),
+        rules: Box::new(SchedulingRules::of(&definition)),
         definition: Sealed::definition(&definition),
         created_at: NOW,
         next: Some(NOW.plus(Span::hours(24))),
@@ -51,7 +51,7 @@ fn new_task(number: usize) -> NewTask {
     }
 }
 
-fn create(replica: &mut Replica, first: usize) {
+fn create(replica: &mut ClusterState, first: usize) {
     let client = Client {
         command: CommandId(first as u128),
         issued_at: NOW,
@@ -70,7 +70,7 @@ fn create(replica: &mut Replica, first: usize) {
 }
 
 /// Fires every task, with no worker to run them.
-fn fire(replica: &mut Replica) {
+fn fire(replica: &mut ClusterState) {
     let due = |slot| {
         let task = replica.tasks().get(slot)?;
         let revision = task.revision;
@@ -97,7 +97,7 @@ fn resident_bytes() -> usize {
 #[test]
 #[ignore = "long"]
 fn a_task_at_rest_and_an_execution_that_waits_take_little_memory() {
-    let mut replica = Replica::default();
+    let mut replica = ClusterState::default();
     let request = Request::AdoptFormat { version: VERSION, since: Since };
     replica.apply(0, &Command { stamp: NOW.into(), origin: Origin::Scheduler, request }, &mut Vec::new());
     create(&mut replica, 0);
@@ -112,7 +112,7 @@ fn a_task_at_rest_and_an_execution_that_waits_take_little_memory() {
     let mut snapshot = Vec::new();
     replica.freeze().write_to(&mut snapshot).expect("writing to memory succeeds");
     let before = resident_bytes();
-    let mut restored = Replica::restore(&mut &snapshot[..]).expect("the snapshot is valid");
+    let mut restored = ClusterState::restore(&mut &snapshot[..]).expect("the snapshot is valid");
     let each = (resident_bytes() - before) / TASKS;
     println!("{each} bytes a task after a restart");
     assert!(each <= BYTES_PER_TASK_MAX, "{each} bytes a task after a restart");

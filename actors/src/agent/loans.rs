@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::AgentDependencies;
-use super::ports::{Ledger, Supervisors};
+use super::ports::{LoanStore, Supervisors};
 use super::steady_time::SteadyTime;
 use crate::ports::Clock;
 
@@ -39,7 +39,7 @@ const SLOT_POLL: Duration = Duration::from_millis(100);
 
 /// The loans of a host.
 pub(super) struct Loans {
-    ledger: Arc<dyn Ledger>,
+    ledger: Arc<dyn LoanStore>,
     supervisors: Arc<dyn Supervisors>,
     clock: Arc<dyn Clock>,
     report: watch::Receiver<AgentReport>,

@@ -5,7 +5,7 @@
 //! A deadline counts from when an acknowledged heartbeat was sent, so it passes here before it
 //! passes on the leader. Attempts of one execution never run on a host at the same time.
 //!
-//! Does not contain: HTTP, processes or files, which are behind [`Cluster`], [`Supervisors`] and [`Ledger`].
+//! Does not contain: HTTP, processes or files, which are behind [`Cluster`], [`Supervisors`] and [`LoanStore`].
 //!
 //! An attempt on a host:
 //!
@@ -32,7 +32,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::loans::Loans;
-pub use self::ports::{Cluster, Ledger, LocalAttempt, Supervisors, SyncError};
+pub use self::ports::{Cluster, LoanStore, LocalAttempt, Supervisors, SyncError};
 use self::session::Session;
 use crate::ports::{Clock, Entropy};
 
@@ -59,7 +59,7 @@ pub struct AgentDependencies {
     /// The host's attempts.
     pub supervisors: Arc<dyn Supervisors>,
     /// The host's loans.
-    pub ledger: Arc<dyn Ledger>,
+    pub ledger: Arc<dyn LoanStore>,
     /// The clock by which lent occurrences are due.
     pub clock: Arc<dyn Clock>,
     /// Spreads the retries of many agents.

@@ -104,7 +104,7 @@ pub struct LocalAttempt {
 }
 
 /// The host's durable record of its loans: one opaque entry for each task.
-pub trait Ledger: Send + Sync + 'static {
+pub trait LoanStore: Send + Sync + 'static {
     /// Reads every entry. One that is damaged is listed with its error.
     fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)>;
     /// Replaces an entry atomically and durably.

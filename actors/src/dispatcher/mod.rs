@@ -32,7 +32,7 @@ use self::actor::{DispatcherActor, GetStatus};
 use self::draining::Drain;
 pub use self::orders::order_of;
 pub use self::outbox::outcome_of;
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::ports::{Clock, Entropy, Executors, Leader, Observer, OutputStore};
 use crate::supervisor::Supervised;
 
@@ -48,7 +48,7 @@ pub struct DispatcherDependencies {
     /// Client for the current leader.
     pub leader: Arc<dyn Leader>,
     /// The replicated state on this node.
-    pub machine: Arc<Machine>,
+    pub machine: Arc<LocalReplica>,
     /// This node's clock.
     pub clock: Arc<dyn Clock>,
     /// Random numbers.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::Definition;
@@ -38,7 +38,7 @@ pub(super) enum Work {
 
 /// Returns the execution's attempt if it is granted to this incarnation.
 pub(super) fn granted(
-    replica: &Replica,
+    replica: &ClusterState,
     execution: ExecutionId,
     node: NodeId,
     incarnation: Incarnation,
@@ -51,7 +51,7 @@ pub(super) fn granted(
 
 /// Returns the fencing token under which an incarnation holds an execution.
 pub(super) fn token_of(
-    replica: &Replica,
+    replica: &ClusterState,
     execution: ExecutionId,
     worker: (NodeId, Incarnation),
 ) -> Option<u64> {
@@ -60,12 +60,12 @@ pub(super) fn token_of(
 }
 
 /// Returns all executions granted to an incarnation.
-pub(super) fn held(replica: &Replica, node: NodeId, incarnation: Incarnation) -> Vec<ExecutionId> {
+pub(super) fn held(replica: &ClusterState, node: NodeId, incarnation: Incarnation) -> Vec<ExecutionId> {
     let worker = replica.workers().get(&(node, incarnation));
     worker.map(|worker| worker.held.iter().copied().collect()).unwrap_or_default()
 }
 
-fn work_of(replica: &Replica, open: &Execution, token: u64) -> Work {
+fn work_of(replica: &ClusterState, open: &Execution, token: u64) -> Work {
     let definition = match open.definition.open_definition() {
         Ok(definition) => definition,
         Err(error) => return Work::Impossible(Failure::new(error.to_string())),
@@ -88,13 +88,13 @@ fn work_of(replica: &Replica, open: &Execution, token: u64) -> Work {
 ///
 /// # Errors
 /// The failure of an attempt whose action cannot be read or prepared.
-pub fn order_of(replica: &Replica, open: &Execution, token: u64) -> Result<AttemptOrder, Failure> {
+pub fn order_of(replica: &ClusterState, open: &Execution, token: u64) -> Result<AttemptOrder, Failure> {
     let definition = open.definition.open_definition().map_err(|error| Failure::new(error.to_string()))?;
     build_order(replica, open, token, definition, replica.values_of(open))
 }
 
 fn build_order(
-    replica: &Replica,
+    replica: &ClusterState,
     open: &Execution,
     token: u64,
     definition: Definition,

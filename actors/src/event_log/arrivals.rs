@@ -6,7 +6,7 @@
 
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::shard::ShardFact;
 
 use super::chain::Chain;
@@ -22,7 +22,7 @@ pub fn arrival_begin(record: &Record) -> Option<ChainHead> {
 
 impl EventLog {
     /// Takes the beginnings of copied hash chains from the replicated state.
-    pub fn learn_arrivals(&self, state: &Replica) {
+    pub fn learn_arrivals(&self, state: &ClusterState) {
         for tenant in (0..).map(TenantId).take(state.tenants().len()) {
             self.learn_arrival(tenant, state.chain_begin(tenant));
         }

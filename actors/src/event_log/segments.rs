@@ -92,7 +92,7 @@ pub(super) struct OpenBlockWrite {
 }
 
 /// The effect of a write once it is synced.
-struct Change {
+struct SyncedWrite {
     tenant: TenantId,
     segment: Option<(u64, Segment)>,
     tail: Option<Tail>,
@@ -401,7 +401,7 @@ impl Segments {
         })
     }
 
-    fn append(&self, growth: &PendingWrite) -> io::Result<Change> {
+    fn append(&self, growth: &PendingWrite) -> io::Result<SyncedWrite> {
         let tenant = growth.tenant;
         let (last_segment, last_tail) = {
             let segment_sets = self.segment_sets.read();
@@ -413,7 +413,7 @@ impl Segments {
             )
         };
         let encryption = (self.files.cipher(), Some(tenant));
-        let mut change = Change { tenant, segment: None, tail: None };
+        let mut change = SyncedWrite { tenant, segment: None, tail: None };
         if let (Some(first), Some(last)) = (growth.full.first(), growth.full.last()) {
             let open = last_segment.filter(|(_, segment)| !segment.finished && !self.is_full(segment));
             let (name, at) = open.map_or((first.first, 0), |(first, segment)| (first, segment.length));
@@ -460,7 +460,7 @@ impl Segments {
     }
 
     /// Publishes the synced data to readers and removes obsolete files.
-    fn settle(&self, segment_set: &mut SegmentSet, change: Change) -> io::Result<()> {
+    fn settle(&self, segment_set: &mut SegmentSet, change: SyncedWrite) -> io::Result<()> {
         let tenant = change.tenant;
         if let Some((first, segment)) = change.segment {
             segment_set.segments.insert(first, segment);

@@ -15,7 +15,7 @@ use escapement_domain::codec;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::ChainHead;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use futures::future::BoxFuture;
 
 use super::core::Core;
@@ -36,15 +36,15 @@ const FOLD_BATCH_RECORDS: usize = 8_192;
 
 /// The result of the records up to a log index.
 #[derive(Debug, Default)]
-pub(super) struct Base {
+pub(super) struct CompactionSnapshot {
     pub(super) log_index: u64,
-    pub(super) replica: Replica,
+    pub(super) replica: ClusterState,
     pub(super) models: Models,
     /// Whether it lacks the data of a tenant that was deleted later.
     pub(super) is_partial: bool,
 }
 
-impl Base {
+impl CompactionSnapshot {
     /// Reads a compaction snapshot.
     pub(super) fn open(stored: &StoredBase) -> Result<Self, Failure> {
         let mut rows = Vec::new();
@@ -122,7 +122,7 @@ impl Base {
         }
     }
 
-    /// The bytes that [`Base::stage`] would write, apart from the frames.
+    /// The bytes that [`CompactionSnapshot::stage`] would write, apart from the frames.
     pub(super) fn stored_bytes(&self) -> io::Result<u64> {
         let mut bytes = 0;
         let mut to = PieceWriter::new(1 << 16, |piece: &[u8]| {
@@ -173,7 +173,7 @@ impl Base {
 ///
 /// # Errors
 /// [`Failure::Files`] if it is unreadable or invalid.
-pub fn read_base(from: &mut dyn Read) -> Result<(BaseHeader, Replica), Failure> {
+pub fn read_base(from: &mut dyn Read) -> Result<(BaseHeader, ClusterState), Failure> {
     read_whole(from, &mut drop).map(|(header, _, replica)| (header, replica))
 }
 
@@ -190,7 +190,7 @@ pub(super) fn decode_base(from: &mut dyn Read) -> io::Result<BaseHeader> {
 fn read_whole(
     from: &mut dyn Read,
     ledger_row: &mut dyn FnMut((Vec<u8>, Vec<u8>)),
-) -> Result<(BaseHeader, Models, Replica), Failure> {
+) -> Result<(BaseHeader, Models, ClusterState), Failure> {
     let header = BaseHeader::read(from).map_err(Failure::Files)?;
     let mut statistics = BTreeMap::new();
     for _ in 0..header.statistics {
@@ -210,7 +210,7 @@ fn read_whole(
         let key = read_part(from).map_err(Failure::Files)?;
         ledger_row((key, read_part(from).map_err(Failure::Files)?));
     }
-    let replica = Replica::restore(from).map_err(|error| corrupt(&error))?;
+    let replica = ClusterState::restore(from).map_err(|error| corrupt(&error))?;
     open.iter_mut().for_each(|row| row.complete_from(&replica));
 
     let chains = (0..).map(TenantId).zip(&header.chains).filter(|(_, chain)| chain.head.sequence > 0);

@@ -9,14 +9,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::models::{Models, checkpoints};
 use crate::event_log::EventLog;
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::output::CapturedOutput;
 use crate::persistence::failure::Failure;
 use crate::ports::{Files, History, Storage};
 
 /// State shared by the pipeline and its readers.
 pub(super) struct Core {
-    pub(super) machine: Arc<Machine>,
+    pub(super) machine: Arc<LocalReplica>,
     pub(super) storage: Arc<dyn Storage>,
     pub(super) files: Arc<dyn Files>,
     pub(super) log: EventLog,
@@ -81,7 +81,7 @@ impl fmt::Debug for Core {
 
 impl Core {
     pub(super) fn open(
-        machine: Arc<Machine>,
+        machine: Arc<LocalReplica>,
         storage: Arc<dyn Storage>,
         files: Arc<dyn Files>,
     ) -> Result<Self, Failure> {

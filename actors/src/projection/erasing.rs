@@ -18,7 +18,7 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::replica::Deletion;
 
-use super::base::Base;
+use super::base::CompactionSnapshot;
 use super::core::Core;
 use super::executions::{decode, remove_row};
 use super::handle::Projections;
@@ -142,7 +142,7 @@ pub(super) fn erase_in_base(core: &Arc<Core>, tenant: TenantId, deletion: Deleti
     let known = core.log.base().filter(|known| known.header().log_index < deletion.log_index);
     let Some(known) = known else { return Ok(true) };
     core.log.replace_base(|| {
-        let mut base = Base::open(&known)?.limit_ledgers(core)?;
+        let mut base = CompactionSnapshot::open(&known)?.limit_ledgers(core)?;
         base.forget(tenant)?;
         let begins = (0..).map(TenantId).zip(known.header().chains.iter().map(|chain| chain.begin));
         let staged = base.stage(core.files.clone(), &begins.collect_tree::<BTreeMap<_, _>>());

@@ -11,7 +11,7 @@ use escapement_domain::agent::AgentEvent;
 use escapement_domain::codec::{self, CodecError, Since};
 use escapement_domain::event::{AttemptEnded, Event, RequeueCause, RunEvent};
 use escapement_domain::execution::artifact::{self, Artifact};
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::execution::error_line::LineDigest;
 use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::execution::state::{Holder, Occurrence, Status};
@@ -84,7 +84,7 @@ pub struct ExecutionRow {
     pub correlation_id: Arc<str>,
     /// Its parameters, or its place in a workflow.
     #[serde(with = "Since::<19>")]
-    pub binding: Option<Arc<Binding>>,
+    pub binding: Option<Arc<ExecutionInputs>>,
     /// Who caused it, if it is a workflow or has parameters.
     #[serde(with = "Since::<19>")]
     pub requested_by: Option<Arc<str>>,
@@ -116,7 +116,7 @@ pub struct AttemptRow {
     /// When it ended.
     pub finished_at: Option<Timestamp>,
     /// The outcome, or `None` while it runs.
-    pub outcome: Option<Outcome>,
+    pub outcome: Option<AttemptEnding>,
     /// The failure class, if it failed.
     pub failure: Option<FailureClass>,
     /// Why it failed.
@@ -145,7 +145,7 @@ fn text_in(sealed: &Sealed) -> Option<&str> {
 
 /// How an attempt ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum AttemptEnding {
     /// It succeeded.
     Succeeded,
     /// It failed.
@@ -160,7 +160,7 @@ pub enum Outcome {
     HandedBack,
 }
 
-impl Outcome {
+impl AttemptEnding {
     /// The name that the API uses.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -404,7 +404,7 @@ impl ExecutionRow {
     }
 
     /// Only rows with a binding record their requester, so that all others stay readable by older releases.
-    pub(super) fn bind(&mut self, binding: Option<&Arc<Binding>>, header: &RecordHeader) {
+    pub(super) fn bind(&mut self, binding: Option<&Arc<ExecutionInputs>>, header: &RecordHeader) {
         self.binding = binding.map(|binding| binding.abbreviated(header.sequence));
         let is_recorded =
             binding.is_some_and(|it| it.lent.is_none()) && !self.id.is_step() && !header.actor.is_empty();
@@ -446,7 +446,7 @@ impl ExecutionRow {
                 self.progress = Some(Progress { percent, message });
             }
             Event::TaskRetry { ended, .. } => {
-                let outcome = if record.event.is_try() { Outcome::Failed } else { outcome_of(ended) };
+                let outcome = if record.event.is_try() { AttemptEnding::Failed } else { outcome_of(ended) };
                 self.end_attempt(ended, outcome);
                 self.status = Status::Retrying;
             }
@@ -455,9 +455,9 @@ impl ExecutionRow {
                     self.correct_start(None);
                 }
                 if cause.lost_token().is_some() {
-                    self.abort_attempt(Outcome::Lost, at);
+                    self.abort_attempt(AttemptEnding::Lost, at);
                 } else if *cause != RequeueCause::RetryDue {
-                    self.abort_attempt(Outcome::HandedBack, at);
+                    self.abort_attempt(AttemptEnding::HandedBack, at);
                 }
                 self.status = Status::Queued;
             }
@@ -515,14 +515,14 @@ impl ExecutionRow {
             Event::TaskCompleted { ended, result, .. } => {
                 // A workflow may have skipped every step.
                 self.started_at = self.running_since();
-                self.end_attempt(ended, Outcome::Succeeded);
+                self.end_attempt(ended, AttemptEnding::Succeeded);
                 self.result = result.clone();
                 // It finished before the cancellation took effect.
                 self.reason = self.reason.take().filter(|reason| !matches!(reason, Reason::Cancelled(_)));
                 Status::Succeeded
             }
             Event::TaskFailed { ended, result, cause, .. } => {
-                self.end_attempt(ended, Outcome::Failed);
+                self.end_attempt(ended, AttemptEnding::Failed);
                 self.result = result.clone();
                 self.reason = Some(Reason::GivenUp(*cause));
                 Status::Failed
@@ -530,21 +530,21 @@ impl ExecutionRow {
             Event::TaskTimedOut { ended, cause, .. } => {
                 match ended {
                     Some(ended) => self.end_attempt(ended, outcome_of(ended)),
-                    None => self.abort_attempt(Outcome::Lost, at),
+                    None => self.abort_attempt(AttemptEnding::Lost, at),
                 }
                 self.reason = Some(Reason::GivenUp(*cause));
                 Status::TimedOut
             }
             Event::TaskCancelled { cause, ended, .. } => {
                 match ended {
-                    Some(ended) => self.end_attempt(ended, Outcome::Cancelled),
-                    None => self.abort_attempt(Outcome::Cancelled, at),
+                    Some(ended) => self.end_attempt(ended, AttemptEnding::Cancelled),
+                    None => self.abort_attempt(AttemptEnding::Cancelled, at),
                 }
                 self.reason = Some(Reason::Cancelled(*cause));
                 Status::Cancelled
             }
             Event::TaskLost { cause, .. } => {
-                self.abort_attempt(Outcome::Lost, at);
+                self.abort_attempt(AttemptEnding::Lost, at);
                 let is_lent = self.lent_token().is_some() && self.lent_token() == cause.lost_token();
                 self.reason = Some(if is_lent { Reason::LostOnLoan(Since) } else { Reason::Lost(*cause) });
                 self.fired_at.take_if(|_| is_lent && self.attempt == 0);
@@ -581,7 +581,7 @@ impl ExecutionRow {
         self.attempts.last_mut().filter(|attempt| attempt.outcome.is_none())
     }
 
-    fn end_attempt(&mut self, ended: &AttemptEnded, outcome: Outcome) {
+    fn end_attempt(&mut self, ended: &AttemptEnded, outcome: AttemptEnding) {
         let is_workflow = self.workflow.is_some();
         if self.running().is_some() {
             self.attempts.retain(|attempt| !attempt.is_try());
@@ -612,7 +612,7 @@ impl ExecutionRow {
         }
     }
 
-    fn abort_attempt(&mut self, outcome: Outcome, at: Timestamp) {
+    fn abort_attempt(&mut self, outcome: AttemptEnding, at: Timestamp) {
         if let Some(attempt) = self.running() {
             attempt.finished_at = Some(at);
             attempt.outcome = Some(outcome);
@@ -621,10 +621,10 @@ impl ExecutionRow {
 }
 
 /// Returns the outcome of an unsuccessful attempt.
-fn outcome_of(ended: &AttemptEnded) -> Outcome {
+fn outcome_of(ended: &AttemptEnded) -> AttemptEnding {
     match ended.failure {
-        Some(FailureClass::TimedOut) => Outcome::TimedOut,
-        Some(_) => Outcome::Failed,
-        None => Outcome::Cancelled,
+        Some(FailureClass::TimedOut) => AttemptEnding::TimedOut,
+        Some(_) => AttemptEnding::Failed,
+        None => AttemptEnding::Cancelled,
     }
 }

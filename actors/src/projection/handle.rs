@@ -25,7 +25,7 @@ use super::streams::{StreamPage, stored_at_or_after, stored_first_after, stored_
 use super::task_retention::is_kept_for_caller;
 use super::{parameters, rollup_cache, summaries};
 use crate::event_log::{EventLog, EventPage};
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::output::CapturedOutput;
 use crate::persistence::failure::{Failure, HashChainError};
 use crate::persistence::keys::{self, first_at};
@@ -57,7 +57,7 @@ impl Projections {
     /// # Errors
     /// [`Failure`] if the storage fails or its contents cannot be read.
     pub fn start(
-        machine: Arc<Machine>,
+        machine: Arc<LocalReplica>,
         storage: Arc<dyn Storage>,
         files: Arc<dyn Files>,
     ) -> Result<Self, Failure> {

@@ -13,10 +13,10 @@ use escapement_domain::codec::CodecError;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::ledger::{Key, Ledger, Reader, Source};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::Timestamp;
 
-use super::base::Base;
+use super::base::CompactionSnapshot;
 use super::core::Core;
 use super::executions::Flush;
 use super::handle::Projections;
@@ -130,7 +130,7 @@ pub(super) struct Ledgers {
 
 impl Ledgers {
     /// The ledgers in a compaction snapshot. One of an earlier format has none, so they begin with its state.
-    pub(super) fn of_base(rows: Vec<(Vec<u8>, Vec<u8>)>, replica: &Replica) -> Self {
+    pub(super) fn of_base(rows: Vec<(Vec<u8>, Vec<u8>)>, replica: &ClusterState) -> Self {
         let mut ledgers = Self::default();
         if rows.is_empty() {
             for tenant in (0..).map(TenantId).take(replica.tenants().len()) {
@@ -337,7 +337,7 @@ impl Core {
             if is_pruned && stored.header().chain(tenant).1.sequence > 0 {
                 let base = match &mut base {
                     Some(base) => base,
-                    unread => unread.insert(Base::open(&stored)?),
+                    unread => unread.insert(CompactionSnapshot::open(&stored)?),
                 };
                 self.models.write().ledgers.adopt(tenant, &base.models.ledgers, &*self.storage)?;
             }

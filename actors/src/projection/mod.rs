@@ -69,7 +69,7 @@ pub use self::pruning::PrunedEvents;
 pub use attempt_worker::AttemptWorker;
 pub use base::read_base;
 pub use event_digests::{DIGEST_EVENTS, EventDigest, UNDIGESTED_EVENTS_MAX};
-pub use execution::{ATTEMPTS_KEPT, AttemptRow, ExecutionRow, Outcome, Progress, Reason};
+pub use execution::{ATTEMPTS_KEPT, AttemptEnding, AttemptRow, ExecutionRow, Progress, Reason};
 pub use failure_groups::{CauseCount, CauseCounts};
 pub use handle::{Projections, Pruned};
 pub use listing::{ExecutionPage, ExecutionQuery};

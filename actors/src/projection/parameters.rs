@@ -15,7 +15,7 @@ use escapement_domain::capability::Capability;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 
@@ -70,12 +70,12 @@ impl ExecutionRow {
         self.binding.as_ref()?.parameters.as_ref()
     }
 
-    fn parameters_in_state<'s>(&self, state: &'s Replica) -> Option<&'s Sealed> {
+    fn parameters_in_state<'s>(&self, state: &'s ClusterState) -> Option<&'s Sealed> {
         state.executions().get(&self.id)?.binding.as_ref()?.parameters.as_ref()
     }
 
     /// Encodes it for a compaction snapshot that also holds `state`.
-    pub(super) fn encode_beside(&self, state: &Replica) -> Vec<u8> {
+    pub(super) fn encode_beside(&self, state: &ClusterState) -> Vec<u8> {
         let is_repeated = self.parameters().is_some() && self.parameters() == self.parameters_in_state(state);
         if !is_repeated || !state.supports(Capability::BoundedSnapshots) {
             return self.encode();
@@ -86,7 +86,7 @@ impl ExecutionRow {
     }
 
     /// Restores what [`Self::encode_beside`] left out.
-    pub(super) fn complete_from(&mut self, state: &Replica) {
+    pub(super) fn complete_from(&mut self, state: &ClusterState) {
         if self.lacks_parameters()
             && let Some(parameters) = self.parameters_in_state(state)
         {
@@ -179,7 +179,11 @@ pub(super) fn copy_into_rows(
 }
 
 /// Makes the rows independent of the events that a peer's compaction snapshot is about to replace. `state` is the snapshot's.
-pub(super) fn copy_before_repair(core: &Core, header: &BaseHeader, state: &Replica) -> Result<(), Failure> {
+pub(super) fn copy_before_repair(
+    core: &Core,
+    header: &BaseHeader,
+    state: &ClusterState,
+) -> Result<(), Failure> {
     let pruned = |tenant| header.chain(tenant).0.sequence;
     let erased = |tenant| {
         core.machine.read(|now| now.deletions().get(&tenant).map_or(0, |deletion| deletion.sequence))

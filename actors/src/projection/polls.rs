@@ -3,13 +3,13 @@
 use escapement_domain::event::AttemptEnded;
 use escapement_domain::task::name::StoredError;
 
-use super::execution::{AttemptRow, ExecutionRow, Outcome};
+use super::execution::{AttemptEnding, AttemptRow, ExecutionRow};
 
 impl AttemptRow {
     /// Whether it is a try of a `poll` that had to be repeated.
     #[must_use]
     pub fn is_try(&self) -> bool {
-        self.outcome == Some(Outcome::Failed) && self.failure.is_none()
+        self.outcome == Some(AttemptEnding::Failed) && self.failure.is_none()
     }
 
     /// Its outcome as the API names it.

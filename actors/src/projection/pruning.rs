@@ -12,7 +12,7 @@ use escapement_domain::identifier::TenantId;
 use escapement_domain::record::ChainHead;
 use escapement_domain::timestamp::Timestamp;
 
-use super::base::Base;
+use super::base::CompactionSnapshot;
 use super::core::Core;
 use super::handle::Projections;
 use super::parameters::{self, Pass};
@@ -200,8 +200,10 @@ fn check_space(
     let replaced =
         old.values().map(|old| old.bytes).sum::<u64>() + core.log.base().map_or(0, |it| it.bytes());
     if !core.files.has_archive() && free < written + AMPLE_SPACE_FACTOR * replaced {
-        written +=
-            Base::through(&core.log, through)?.limit_ledgers(core)?.stored_bytes().map_err(Failure::Files)?;
+        written += CompactionSnapshot::through(&core.log, through)?
+            .limit_ledgers(core)?
+            .stored_bytes()
+            .map_err(Failure::Files)?;
     }
 
     // Running work keeps writing meanwhile.
@@ -240,7 +242,7 @@ fn prune_events(core: &Core, old: &BTreeMap<TenantId, ExpiredFiles>) -> Result<P
 
     // A legal hold or a move may begin while the compaction snapshot is built, and while it is written.
     let is_allowed = || old.keys().all(|tenant| may_prune(core, *tenant));
-    let base = Base::through(log, through)?.limit_ledgers(core)?;
+    let base = CompactionSnapshot::through(log, through)?.limit_ledgers(core)?;
     if !is_allowed() {
         return Ok(prune_events);
     }

@@ -6,7 +6,7 @@
 
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{Record, RecordHeader};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::{LogTime, Timestamp};
 
 use super::base::read_base;
@@ -32,7 +32,7 @@ pub enum Until {
 impl Until {
     /// Returns an error if this point precedes the compaction snapshot, which cannot be rewound.
     #[must_use]
-    pub fn check_not_pruned(self, base: &BaseHeader, state: &Replica) -> Option<HashChainError> {
+    pub fn check_not_pruned(self, base: &BaseHeader, state: &ClusterState) -> Option<HashChainError> {
         let (tenant, sequence, is_before) = match self {
             Self::Record { tenant, sequence } => {
                 (tenant, sequence, sequence <= base.chain(tenant).1.sequence)
@@ -65,7 +65,7 @@ impl Until {
 #[derive(Debug, Default)]
 pub struct Replayed {
     /// The state.
-    pub replica: Replica,
+    pub replica: ClusterState,
     /// How many records led to it.
     pub records: u64,
     /// The log index of the last of them.
@@ -78,7 +78,7 @@ pub struct Replayed {
 impl Replayed {
     /// Starts from the state of a compaction snapshot.
     #[must_use]
-    pub fn from_base(header: &BaseHeader, replica: Replica) -> Self {
+    pub fn from_base(header: &BaseHeader, replica: ClusterState) -> Self {
         let records = header.chains.iter().map(|chain| chain.head.sequence).sum();
         Self { replica, records, log_index: header.log_index, is_partial: header.is_partial }
     }
@@ -99,7 +99,7 @@ pub fn replay(log: &EventLog, until: Option<Until>) -> Result<Replayed, HashChai
 pub fn replay_with(
     log: &EventLog,
     until: Option<Until>,
-    visit: impl FnMut(&Record, &Replica),
+    visit: impl FnMut(&Record, &ClusterState),
 ) -> Result<Replayed, HashChainError> {
     let Some(base) = log.base() else { return fold(Replayed::default(), merged(log)?, until, visit) };
     let unreadable = |failure: Failure| match failure {
@@ -124,7 +124,7 @@ pub fn fold<E>(
     mut replayed: Replayed,
     records: impl Iterator<Item = Result<Record, E>>,
     until: Option<Until>,
-    mut visit: impl FnMut(&Record, &Replica),
+    mut visit: impl FnMut(&Record, &ClusterState),
 ) -> Result<Replayed, E> {
     for record in records {
         let record = record?;

@@ -9,7 +9,7 @@ use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::WorkflowEvent;
 
-use super::execution::{ATTEMPTS_KEPT, AttemptRow, ExecutionRow, Outcome};
+use super::execution::{ATTEMPTS_KEPT, AttemptEnding, AttemptRow, ExecutionRow};
 
 /// What a record of a step or of a called task says about the start of its workflow.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +65,7 @@ impl ExecutionRow {
     /// known only until the execution has started, because it also hands back interrupted attempts.
     #[must_use]
     pub fn was_returned(&self, attempt: &AttemptRow) -> bool {
-        attempt.outcome == Some(Outcome::HandedBack)
+        attempt.outcome == Some(AttemptEnding::HandedBack)
             && (attempt.worker.host().is_some() || self.precedes_start(attempt))
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_domain::counting::RunRole;
-use escapement_domain::execution::binding::{Binding, StartOptions};
+use escapement_domain::execution::binding::{ExecutionInputs, StartOptions};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::lease::LeaseEvent;
 use escapement_domain::record::RecordHeader;
@@ -85,7 +85,7 @@ impl ExecutionRow {
     }
 
     /// Takes what another version of its task has changed. The row keeps its own record of the start.
-    pub(super) fn redefine(&mut self, version: u32, binding: Option<&Binding>) {
+    pub(super) fn redefine(&mut self, version: u32, binding: Option<&ExecutionInputs>) {
         self.task_version = version;
         let Some(new) = binding else { return };
         let own = self.binding_mut();
@@ -111,13 +111,13 @@ impl ExecutionRow {
     /// The reason of a hand-back is the job's error only until the next attempt.
     pub(super) fn forget_hand_back(&mut self) {
         let last = self.attempts.last().filter(|last| last.error.is_some());
-        if last.is_some_and(|last| last.outcome == Some(super::execution::Outcome::HandedBack)) {
+        if last.is_some_and(|last| last.outcome == Some(super::execution::AttemptEnding::HandedBack)) {
             self.error = None;
         }
     }
 
     /// Takes the binding of a retry. That has no delay, so the row keeps the part of its own that has passed.
-    pub(super) fn rebind(&mut self, binding: Option<&Arc<Binding>>, header: &RecordHeader) {
+    pub(super) fn rebind(&mut self, binding: Option<&Arc<ExecutionInputs>>, header: &RecordHeader) {
         let delay = self.options().delay.map(|delay| delay.min(header.at.since(self.scheduled_at)));
         self.bind(binding, header);
         if delay.is_some() {
@@ -125,7 +125,7 @@ impl ExecutionRow {
         }
     }
 
-    fn binding_mut(&mut self) -> &mut Binding {
+    fn binding_mut(&mut self) -> &mut ExecutionInputs {
         Arc::make_mut(self.binding.get_or_insert_default())
     }
 }

@@ -9,7 +9,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::{Client, Command, Origin, Request, TaskChange, TaskChanges};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::FIRES_PER_COMMAND_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::{CommandResponse, Rejection};
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::{Stamp, Timestamp};
@@ -18,7 +18,7 @@ use futures::future::{join, join_all};
 use super::drafting::{ExistingTask, SubmissionTimes, new_task, replacement, restored, unschedulable};
 use super::proposing::{Proposer, overdue};
 use crate::intent::{SubmitError, TaskChangeRequest, TaskChangeRequests};
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 
 /// Maximum retries because an occurrence became due meanwhile.
 const ROUNDS_MAX: usize = 16;
@@ -31,7 +31,7 @@ pub(super) async fn execute(
     if let Some(response) = proposer.recall(&client) {
         return Ok(response);
     }
-    if proposer.machine().read(Replica::revisions) < changes.seen {
+    if proposer.machine().read(ClusterState::revisions) < changes.seen {
         // This node has not applied what an earlier leader acknowledged.
         proposer.catch_up().await?;
     }
@@ -59,7 +59,7 @@ pub(super) async fn execute(
 /// # Errors
 /// [`SubmitError::Unschedulable`], as from the leader.
 pub fn dry_run(
-    machine: &Machine,
+    machine: &LocalReplica,
     client: &Client,
     changes: &TaskChangeRequests,
 ) -> Result<CommandResponse, SubmitError> {
@@ -82,7 +82,7 @@ pub fn dry_run(
 
 /// Returns the requests that settle the tasks' overdue occurrences, and the current state of each task.
 fn inspect(
-    replica: &Replica,
+    replica: &ClusterState,
     client: &Client,
     changes: &TaskChangeRequests,
     at: Timestamp,

@@ -11,7 +11,7 @@ use escapement_domain::limits::DEFINITION_BYTES_MAX;
 use escapement_domain::schedule::ScheduleError;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::{Rules, Timing};
+use escapement_domain::task::rules::{SchedulingRules, Timing};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 
@@ -55,7 +55,7 @@ pub(super) fn new_task(draft: Draft, times: SubmissionTimes) -> Result<NewTask, 
 /// As [`new_task`].
 pub(super) fn planned(draft: Draft, times: SubmissionTimes) -> Result<NewTask, SubmitError> {
     let Draft { task, definition, paused } = draft;
-    let rules = Rules::of(&definition);
+    let rules = SchedulingRules::of(&definition);
     let timetable = compile(&definition, task, times.at)?;
     let next = first(&timetable, &rules, times);
     let rules = Box::new(rules);
@@ -74,7 +74,7 @@ pub(super) fn restored(
 ) -> Result<NewTask, SubmitError> {
     let Draft { task, definition, paused } = draft;
     let next = compile(definition, *task, first_created_at)?.next_after(at);
-    let (rules, definition) = (Box::new(Rules::of(definition)), to_envelope(definition)?);
+    let (rules, definition) = (Box::new(SchedulingRules::of(definition)), to_envelope(definition)?);
     Ok(NewTask { task: *task, rules, definition, created_at: at, next, paused: *paused })
 }
 
@@ -117,8 +117,8 @@ pub(super) fn replacement(
     definition: &Definition,
     present: Option<ExistingTask>,
     times: SubmissionTimes,
-) -> Result<(Box<Rules>, Sealed, Option<Timestamp>), SubmitError> {
-    let rules = Rules::of(definition);
+) -> Result<(Box<SchedulingRules>, Sealed, Option<Timestamp>), SubmitError> {
+    let rules = SchedulingRules::of(definition);
     let created_at = present.map_or(times.at, |present| present.created_at);
     let timetable = compile(definition, task, created_at)?;
     let next = first(&timetable, &rules, times);
@@ -133,7 +133,7 @@ pub(super) fn replacement(
     Ok((Box::new(rules), to_envelope(definition)?, next))
 }
 
-fn first(timetable: &Timetable, rules: &Rules, times: SubmissionTimes) -> Option<Timestamp> {
+fn first(timetable: &Timetable, rules: &SchedulingRules, times: SubmissionTimes) -> Option<Timestamp> {
     let issued_at = times.issued_at.min(times.at);
     timetable.first(rules.timing, times.at).or_else(|| timetable.first(rules.timing, issued_at))
 }

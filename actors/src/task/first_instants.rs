@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use escapement_domain::command::{NewTask, Origin, Request, TaskChange};
 use escapement_domain::identifier::TaskId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::clock_skew::InstantRange;
 use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::{Rules, Timing};
+use escapement_domain::task::rules::{SchedulingRules, Timing};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
@@ -27,10 +27,10 @@ pub(crate) struct Known {
 
 /// `None` if a calendar is missing. The state rejects that.
 pub(crate) fn known(
-    replica: &Replica,
+    replica: &ClusterState,
     origin: &Origin,
     task: TaskId,
-    rules: &Rules,
+    rules: &SchedulingRules,
     at: Timestamp,
 ) -> Option<Known> {
     let Origin::Client(client) = origin else { return None };
@@ -51,8 +51,15 @@ pub(crate) fn known(
 }
 
 /// `find` calls [`known`], so that the state is not locked while schedules are evaluated.
-pub(crate) fn plan(request: &mut Request, at: Timestamp, find: &dyn Fn(TaskId, &Rules) -> Option<Known>) {
-    let replace = |task: TaskId, rules: &Rules, definition: &Sealed, next: &mut Option<Timestamp>| {
+pub(crate) fn plan(
+    request: &mut Request,
+    at: Timestamp,
+    find: &dyn Fn(TaskId, &SchedulingRules) -> Option<Known>,
+) {
+    let replace = |task: TaskId,
+                   rules: &SchedulingRules,
+                   definition: &Sealed,
+                   next: &mut Option<Timestamp>| {
         let Some(Known { created_at, calendars, early }) = find(task, rules) else { return };
         let early_range =
             |next: Option<Timestamp>| early.iter().find(|range| next.is_some_and(|next| range.holds(next)));
@@ -108,7 +115,7 @@ mod tests {
         let mut request = Request::UpdateTask {
             task: TaskId(1),
             expected_version: None,
-            rules: Box::new(Rules::of(&definition)),
+            rules: Box::new(SchedulingRules::of(&definition)),
             definition: Sealed::definition(&definition),
             next: Some(Timestamp(drafted)),
         };

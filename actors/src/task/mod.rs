@@ -40,7 +40,7 @@ use self::proposing::{Proposer, execute_idempotently};
 use self::router::{Submit, TaskRouterActor};
 use crate::disk_space::DiskSpaceWatch;
 use crate::intent::{Intent, Submission, SubmitError};
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::ports::{Clock, Log, Observer};
 use crate::queue_watch::QueueWatch;
 use crate::supervisor::Supervised;
@@ -55,7 +55,7 @@ pub struct TaskRouterDependencies {
     /// The log of this node.
     pub log: Arc<dyn Log>,
     /// The replicated state.
-    pub machine: Arc<Machine>,
+    pub machine: Arc<LocalReplica>,
     /// This node's clock.
     pub clock: Arc<dyn Clock>,
     /// Whether this node may stamp.

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use escapement_domain::command::Change;
-use escapement_domain::replica::Replica;
+use escapement_domain::command::OccurrenceOverride;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
@@ -28,7 +28,7 @@ impl TaskSchedule {
     ///
     /// # Errors
     /// [`SubmitError::Unschedulable`] when this node cannot read or plan its definition.
-    pub(super) fn of(task: &Task, replica: &Replica) -> Result<Self, SubmitError> {
+    pub(super) fn of(task: &Task, replica: &ClusterState) -> Result<Self, SubmitError> {
         let timetable = Timetable::of(task, replica.calendars().named_by(task))
             .map_err(|error| unschedulable("", error.to_string()))?;
         let calendars = task.rules.calendars.clone();
@@ -43,26 +43,26 @@ impl TaskSchedule {
     pub(super) fn can_change(
         &self,
         at: Timestamp,
-        change: Change,
+        change: OccurrenceOverride,
         now: Timestamp,
     ) -> Result<(), SubmitError> {
         let is_changed = self.changed.contains(&at);
-        if !is_changed && change != Change::Restore {
+        if !is_changed && change != OccurrenceOverride::Restore {
             self.has_occurrence(at, now)?;
         }
         match change {
-            Change::Skip if !is_changed => self.forbidden_by(at).map_or(Ok(()), |calendar| {
+            OccurrenceOverride::Skip if !is_changed => self.forbidden_by(at).map_or(Ok(()), |calendar| {
                 let detail = format!(
                     "the calendar `{calendar}` forbids {at} already; it can be moved to another time"
                 );
                 Err(unschedulable("/at", detail))
             }),
-            Change::Move { to } => self.forbidden_by(to).map_or(Ok(()), |calendar| {
+            OccurrenceOverride::Move { to } => self.forbidden_by(to).map_or(Ok(()), |calendar| {
                 let detail =
                     format!("must be a time that the task's calendars allow; `{calendar}` forbids {to}");
                 Err(unschedulable("/to", detail))
             }),
-            Change::Skip | Change::Restore => Ok(()),
+            OccurrenceOverride::Skip | OccurrenceOverride::Restore => Ok(()),
         }
     }
 

@@ -10,7 +10,7 @@ use escapement_domain::limits::{
 };
 use escapement_domain::response::Rejection;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 
 use crate::intent::{Draft, TaskChangeRequest};
 
@@ -66,5 +66,5 @@ pub fn fit_into_one(items: &[(Arc<str>, TaskChangeRequest)]) -> Result<(), Rejec
 }
 
 fn bytes_of(definition: &Definition) -> usize {
-    codec::encode(definition).len() + codec::encode(&Rules::of(definition)).len() + DRAFT_BYTES
+    codec::encode(definition).len() + codec::encode(&SchedulingRules::of(definition)).len() + DRAFT_BYTES
 }

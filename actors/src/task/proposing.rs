@@ -7,7 +7,7 @@ use std::sync::Arc;
 use escapement_domain::command::{Client, Command, Origin, Request, TaskChange};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{COMMAND_BYTES_MAX, FIRES_PER_COMMAND_MAX};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::window::Recalled;
 use escapement_domain::response::{CommandResponse, Rejection};
 use escapement_domain::shard::{self, ShardStep};
@@ -22,7 +22,7 @@ use super::drafting::unschedulable;
 use super::first_instants::{self, known};
 use crate::disk_space::DiskSpaceWatch;
 use crate::intent::{Submission, SubmitError};
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::ports::Log;
 use crate::worker::clocks::ClockWatch;
 
@@ -30,7 +30,7 @@ use crate::worker::clocks::ClockWatch;
 #[derive(Clone)]
 pub(super) struct Proposer {
     log: Arc<dyn Log>,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     clocks: Arc<ClockWatch>,
     room: Arc<DiskSpaceWatch>,
 }
@@ -41,7 +41,7 @@ impl Proposer {
         Self { log, machine, clocks, room }
     }
 
-    pub(super) fn machine(&self) -> &Machine {
+    pub(super) fn machine(&self) -> &LocalReplica {
         &self.machine
     }
 
@@ -53,7 +53,7 @@ impl Proposer {
 
     /// Returns the timestamp for a command, never earlier than the logged time.
     pub(super) fn stamp(&self) -> Result<Stamp, SubmitError> {
-        self.clocks.stamp(self.machine.read(Replica::log_time))
+        self.clocks.stamp(self.machine.read(ClusterState::log_time))
     }
 
     /// Waits until everything that was acknowledged is in the state.
@@ -227,12 +227,12 @@ fn adds_work(request: &Request) -> bool {
 }
 
 /// Returns the next request that must settle occurrences before a task changes.
-pub(crate) fn overdue(task: &Task, replica: &Replica, at: Timestamp) -> Option<Request> {
+pub(crate) fn overdue(task: &Task, replica: &ClusterState, at: Timestamp) -> Option<Request> {
     overdue_occurrences(task, replica, at).or_else(|| overdue_moved(task, at))
 }
 
 /// Returns a task's overdue occurrences, ignoring jitter.
-fn overdue_occurrences(task: &Task, replica: &Replica, at: Timestamp) -> Option<Request> {
+fn overdue_occurrences(task: &Task, replica: &ClusterState, at: Timestamp) -> Option<Request> {
     let revision = replica.revision(task);
     let due = match Timetable::of(task, replica.calendars().named_by(task)) {
         Ok(timetable) if let Some(correction) = timetable.correction(task, revision) => {

@@ -16,7 +16,7 @@ use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::event::{CorrectionEvent, Event};
 use escapement_domain::limits::WAITS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::{Accepted, CommandResponse};
 use escapement_domain::shard::ShardFact;
 use escapement_domain::task::state::Task;
@@ -250,7 +250,7 @@ impl WheelActor {
     fn next_timer(&self) -> Option<Timestamp> {
         let is_blocked =
             self.running_wheel.as_ref()?.timers_in_flight || self.dependencies.room.is_exhausted();
-        if is_blocked { None } else { self.dependencies.machine.read(Replica::next_timer) }
+        if is_blocked { None } else { self.dependencies.machine.read(ClusterState::next_timer) }
     }
 
     fn propose_timers(&mut self, ctx: &mut Context<Self>) {
@@ -318,7 +318,7 @@ impl WheelActor {
         on_response: impl FnOnce(&mut Self, Result<CommandResponse, SubmitError>, &mut Context<Self>) + 'static,
     ) {
         let epoch = self.epoch;
-        let logged = self.dependencies.machine.read(Replica::log_time);
+        let logged = self.dependencies.machine.read(ClusterState::log_time);
         let request = self.dependencies.machine.with_schedules(&Origin::Scheduler, request);
         let proposed = match self.dependencies.clocks.stamp(logged) {
             Ok(stamp) => {

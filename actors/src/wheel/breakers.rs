@@ -9,7 +9,7 @@ use escapement_domain::event::{Event, PlacementEvent};
 use escapement_domain::identifier::TenantId;
 use escapement_domain::limits::BREAKERS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::placement::BreakerState;
 use escapement_domain::timestamp::Timestamp;
 
@@ -19,7 +19,7 @@ pub(super) struct Breakers(BTreeSet<(Timestamp, TenantId, Arc<str>)>);
 
 impl Breakers {
     /// Collects the currently open breakers.
-    pub(super) fn of(replica: &Replica) -> Self {
+    pub(super) fn of(replica: &ClusterState) -> Self {
         let open = replica.queue().breakers().filter_map(|(tenant, target, known)| match known.state {
             BreakerState::Open { until: Some(until) } => Some((until, tenant, target.clone())),
             _ => None,
@@ -37,7 +37,11 @@ impl Breakers {
     }
 
     /// Returns the breakers whose deadline has passed.
-    pub(super) fn due(&mut self, replica: &Replica, now: Timestamp) -> Vec<(TenantId, Arc<str>, Timestamp)> {
+    pub(super) fn due(
+        &mut self,
+        replica: &ClusterState,
+        now: Timestamp,
+    ) -> Vec<(TenantId, Arc<str>, Timestamp)> {
         let mut due = Vec::new();
         let past: Vec<_> = self.0.iter().take_while(|(until, ..)| *until <= now).cloned().collect();
         for entry in past {

@@ -10,7 +10,7 @@ use escapement_domain::command::{Replanned, Request};
 use escapement_domain::event::Event;
 use escapement_domain::limits::REPLANS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -30,7 +30,7 @@ pub(super) struct BusinessDayChecks {
 }
 
 impl BusinessDayChecks {
-    pub(super) fn of(replica: &Replica) -> Self {
+    pub(super) fn of(replica: &ClusterState) -> Self {
         Self {
             next: (!replica.calendars().is_empty()).then_some(Timestamp::MIN),
             slot: 0,
@@ -55,7 +55,7 @@ impl BusinessDayChecks {
     }
 
     /// Takes the next step of a search, if one is due, and returns the tasks to check.
-    pub(super) fn step<'r>(&mut self, replica: &'r Replica, now: Timestamp) -> Vec<&'r Task> {
+    pub(super) fn step<'r>(&mut self, replica: &'r ClusterState, now: Timestamp) -> Vec<&'r Task> {
         if self.next.is_none_or(|next| next > now) {
             return Vec::new();
         }

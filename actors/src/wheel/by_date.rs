@@ -6,7 +6,7 @@ use escapement_domain::by_date::DateRequest;
 use escapement_domain::capability::Capability;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 /// The pauses between the steps of a search and between two searches, so that they cannot delay the fires.
@@ -34,7 +34,7 @@ impl DateChecks {
         self.at_risk = Some(Timestamp::MIN);
     }
 
-    pub(super) fn due(&mut self, replica: &Replica, now: Timestamp) -> Option<Request> {
+    pub(super) fn due(&mut self, replica: &ClusterState, now: Timestamp) -> Option<Request> {
         if replica.has_date_questions() {
             return Some(DateRequest::Plan(replica.date_plans()).into());
         }
@@ -52,13 +52,13 @@ impl DateChecks {
         (!search.risks.is_empty()).then(|| DateRequest::Warn(search.risks).into())
     }
 
-    fn next_step(&self, replica: &Replica) -> Option<Timestamp> {
+    fn next_step(&self, replica: &ClusterState) -> Option<Timestamp> {
         let is_needed = replica.deadlines().has_rules() && replica.supports(Capability::DateDependencies);
         let at = if self.after.is_some() { self.earliest } else { self.at_risk?.max(self.earliest) };
         is_needed.then_some(at)
     }
 
-    pub(super) fn next(&self, replica: &Replica) -> Option<Timestamp> {
+    pub(super) fn next(&self, replica: &ClusterState) -> Option<Timestamp> {
         if replica.has_date_questions() { Some(Timestamp::MIN) } else { self.next_step(replica) }
     }
 }

@@ -10,7 +10,7 @@ use escapement_domain::command::Request;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::start::{CalendarState, StartEvent, StartRequest};
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -36,7 +36,7 @@ fn check_time(state: CalendarState, now: Timestamp) -> Timestamp {
 
 impl CalendarChecks {
     /// Checks every calendar at once.
-    pub(super) fn of(replica: &Replica) -> Self {
+    pub(super) fn of(replica: &ClusterState) -> Self {
         let keys = replica.enforced_calendars().map(|(tenant, name, _)| (tenant, name.clone()));
         let times: BTreeMap<_, _> = keys.map(|key| (key, Timestamp::MIN)).collect_tree();
         Self { next: times.values().min().copied(), times }
@@ -50,7 +50,7 @@ impl CalendarChecks {
         self.next = self.times.values().min().copied();
     }
 
-    pub(super) fn on_record(&mut self, Record { header, event, .. }: &Record, replica: &Replica) {
+    pub(super) fn on_record(&mut self, Record { header, event, .. }: &Record, replica: &ClusterState) {
         match (event, event.start_event()) {
             (Event::ZoneDataAdopted(_), _) => *self = Self::of(replica),
             (Event::CalendarPut { name, .. }, _) | (_, Some(StartEvent::Calendar(name, _))) => {
@@ -62,7 +62,7 @@ impl CalendarChecks {
     }
 
     /// Checks one calendar, so that many cannot delay the fires.
-    pub(super) fn due(&mut self, replica: &Replica, now: Timestamp) -> Option<Request> {
+    pub(super) fn due(&mut self, replica: &ClusterState, now: Timestamp) -> Option<Request> {
         // The state machine compares with logged time, which may be ahead of this clock.
         let now = now.max(replica.logged());
         let next = self.next.filter(|next| *next <= now)?;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use escapement_domain::limits::CHANGES_PER_COMMAND_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::state::{Phase, Task};
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -34,7 +34,7 @@ impl Expiries {
     }
 
     /// Returns the slots of tasks that have expired.
-    pub(super) fn due(&mut self, replica: &Replica, now: Timestamp) -> Vec<u32> {
+    pub(super) fn due(&mut self, replica: &ClusterState, now: Timestamp) -> Vec<u32> {
         let past = self.0.iter().take_while(|(at, _)| *at <= now).take(CHANGES_PER_COMMAND_MAX);
         let mut due = Vec::new();
         for (at, slot) in Vec::from_iter(past.copied()) {

@@ -8,7 +8,7 @@ use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::identifier::NodeId;
 use escapement_domain::notification::NotificationRequest;
 use escapement_domain::planted::Bug;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::placement::Condition;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
@@ -109,7 +109,8 @@ async fn await_crashed_workers(dependencies: &WheelDependencies, own: Option<Nod
     }
 
     // A worker that is still ready after a whole lease has renewed it.
-    let until = clock.monotonic() + Duration::from(machine.read(Replica::node_lease)) + LEASE_SWEEP_MARGIN;
+    let until =
+        clock.monotonic() + Duration::from(machine.read(ClusterState::node_lease)) + LEASE_SWEEP_MARGIN;
     while !ready().is_empty() && clock.monotonic() < until {
         tokio::time::sleep(RETRY_DELAY).await;
     }
@@ -120,7 +121,7 @@ async fn advance_notifications(dependencies: &WheelDependencies) {
     let (machine, now) = (&dependencies.machine, dependencies.clock.now());
     let notifications = machine.read(|replica| IncidentTimers::of(replica).due(replica, now));
     if !notifications.is_empty()
-        && let Ok(stamp) = dependencies.clocks.stamp(machine.read(Replica::log_time))
+        && let Ok(stamp) = dependencies.clocks.stamp(machine.read(ClusterState::log_time))
     {
         let request = Request::Notification(NotificationRequest::Due { notifications, since: Since });
         // The notifications stay due if this fails.

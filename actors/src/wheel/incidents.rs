@@ -12,7 +12,7 @@ use escapement_domain::identifier::TenantId;
 use escapement_domain::limits::NOTIFICATIONS_DUE_PER_COMMAND_MAX;
 use escapement_domain::notification::NotificationEvent;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 /// Calendars change between quiet and not quiet only at whole minutes.
@@ -31,7 +31,7 @@ pub(super) struct IncidentTimers {
 }
 
 impl IncidentTimers {
-    pub(super) fn of(replica: &Replica) -> Self {
+    pub(super) fn of(replica: &ClusterState) -> Self {
         let changed =
             replica.notifications().all().map(|(tenant, name, _)| (tenant, name.clone())).collect_tree();
         Self { changed, ..Self::default() }
@@ -51,7 +51,7 @@ impl IncidentTimers {
     }
 
     /// Returns the notifications that have due work and are not in quiet hours.
-    pub(super) fn due(&mut self, replica: &Replica, now: Timestamp) -> Vec<Key> {
+    pub(super) fn due(&mut self, replica: &ClusterState, now: Timestamp) -> Vec<Key> {
         let past =
             self.by_time.iter().take_while(|(at, _)| *at <= now).take(NOTIFICATIONS_DUE_PER_COMMAND_MAX);
         self.changed.extend(past.map(|(_, key)| key.clone()));

@@ -43,7 +43,7 @@ pub use self::wait_notes::NOTE_RENEWAL;
 
 use self::actor::WheelActor;
 use crate::disk_space::DiskSpaceWatch;
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::pool::Pool;
 use crate::ports::{Clock, Log, Observer};
 use crate::supervisor::Supervised;
@@ -55,7 +55,7 @@ pub struct WheelDependencies {
     /// The log of this node.
     pub log: Arc<dyn Log>,
     /// The replicated state.
-    pub machine: Arc<Machine>,
+    pub machine: Arc<LocalReplica>,
     /// This node's clock.
     pub clock: Arc<dyn Clock>,
     /// Whether this node may stamp.

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use escapement_domain::limits::PAUSES_PER_COMMAND_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::state::{Phase, Task};
 use escapement_domain::timestamp::Timestamp;
 
@@ -14,7 +14,7 @@ use escapement_domain::timestamp::Timestamp;
 pub(super) struct Pauses(BTreeSet<(Timestamp, u32)>);
 
 /// Returns the end of a task's pause, if it is timed. A finished task may still hold work.
-fn end_of(task: &Task, replica: &Replica) -> Option<Timestamp> {
+fn end_of(task: &Task, replica: &ClusterState) -> Option<Timestamp> {
     task.activity.pause.until.filter(|_| task.phase() == Phase::Paused || replica.is_held(task))
 }
 
@@ -25,7 +25,7 @@ impl Pauses {
     }
 
     /// Returns the pauses that have expired.
-    pub(super) fn due(&mut self, replica: &Replica, now: Timestamp) -> Vec<(u32, Timestamp)> {
+    pub(super) fn due(&mut self, replica: &ClusterState, now: Timestamp) -> Vec<(u32, Timestamp)> {
         let mut due = Vec::new();
         let past: Vec<_> = self.0.iter().take_while(|(until, _)| *until <= now).copied().collect();
         for (until, slot) in past {

@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use escapement_domain::command::Due;
 use escapement_domain::limits::FIRES_PER_COMMAND_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::plan::{self, Delay, Timetable, TimetableError};
 use escapement_domain::task::rules::Timing;
 use escapement_domain::task::state::{Phase, Task};
@@ -66,7 +66,7 @@ impl Batch {
     pub(super) fn plan(
         &mut self,
         slot: u32,
-        replica: &Replica,
+        replica: &ClusterState,
         timetables: &mut Timetables,
         now: Timestamp,
         effort: Effort,

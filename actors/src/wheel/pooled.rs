@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use escapement_domain::command::{Due, Replanned};
 use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::state::Task;
@@ -97,7 +97,7 @@ impl PooledPlanning {
     }
 
     /// Takes the next tasks of a tenant without a piece, the due ones first.
-    pub(super) fn next_piece(&mut self, replica: &Replica, timetables: &Timetables) -> Option<Piece> {
+    pub(super) fn next_piece(&mut self, replica: &ClusterState, timetables: &Timetables) -> Option<Piece> {
         let tenant = self.ready.pop_first()?;
         let waiting = self.tenants.entry(tenant).or_default();
         waiting.has_piece = true;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use escapement_domain::command::{Command, Origin, Replanned, Request};
 use escapement_domain::limits::REPLANS_PER_COMMAND_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::rules::Timing;
 use escapement_domain::task::state::Task;
@@ -73,7 +73,7 @@ async fn replan(dependencies: &WheelDependencies, version: &Arc<str>, leads: &im
 }
 
 /// Returns the changes for a batch of tasks and the next slot, or `None` after the last one.
-fn scan_batch(replica: &Replica, from: u32) -> Option<(Vec<Replanned>, u32)> {
+fn scan_batch(replica: &ClusterState, from: u32) -> Option<(Vec<Replanned>, u32)> {
     const _: () = assert!(SCAN_BATCH as usize <= REPLANS_PER_COMMAND_MAX, "one batch fits into a command");
     if from >= replica.tasks().slots() {
         return None;
@@ -83,7 +83,7 @@ fn scan_batch(replica: &Replica, from: u32) -> Option<(Vec<Replanned>, u32)> {
     Some((tasks.filter_map(|task| replan_task(task, replica)).collect(), next))
 }
 
-fn replan_task(task: &Task, replica: &Replica) -> Option<Replanned> {
+fn replan_task(task: &Task, replica: &ClusterState) -> Option<Replanned> {
     let before = task.next.filter(|_| task.rules.timing == Timing::Recurring)?;
     let timetable = match Timetable::of(task, replica.calendars().named_by(task)) {
         Ok(timetable) => timetable,
@@ -105,7 +105,7 @@ pub(super) async fn propose_with_retry(
     leads: &impl Fn() -> bool,
 ) -> bool {
     while leads() {
-        let logged = dependencies.machine.read(Replica::log_time);
+        let logged = dependencies.machine.read(ClusterState::log_time);
         if let Ok(stamp) = dependencies.clocks.stamp(logged) {
             let command = Command { stamp, origin: Origin::Scheduler, request: request.clone() };
             if dependencies.log.propose(command.encode()).await.is_ok() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Request, SetBack};
 use escapement_domain::limits::REPLANS_PER_COMMAND_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::plan::{self, Timetable};
 use escapement_domain::timestamp::Timestamp;
 use tokio::sync::watch;
@@ -57,7 +57,7 @@ pub(super) async fn set_back(
 }
 
 /// Returns the tasks of a batch that are ahead and the next slot, or `None` after the last one.
-fn scan_batch(replica: &Replica, from: u32) -> Option<(Vec<SetBack>, u32)> {
+fn scan_batch(replica: &ClusterState, from: u32) -> Option<(Vec<SetBack>, u32)> {
     const _: () = assert!(SCAN_BATCH as usize <= REPLANS_PER_COMMAND_MAX, "one batch fits into a command");
     if from >= replica.tasks().slots() {
         return None;
@@ -76,7 +76,7 @@ fn scan_batch(replica: &Replica, from: u32) -> Option<(Vec<SetBack>, u32)> {
 }
 
 fn item(
-    replica: &Replica,
+    replica: &ClusterState,
     task: &escapement_domain::task::state::Task,
     timetable: &Timetable,
     now: Timestamp,

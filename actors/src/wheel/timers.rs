@@ -14,7 +14,7 @@ use escapement_domain::execution::state::Execution;
 use escapement_domain::execution::waits::Wait;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::monitor::MonitorEvent;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::schedule::jitter_of;
 use escapement_domain::start::StartEvent;
 use escapement_domain::task::state::{Phase, Task};
@@ -59,12 +59,12 @@ pub(super) fn deadline_of(task: &Task) -> Option<Timestamp> {
 }
 
 /// Returns the deadline of an execution's wait, if it is still waiting.
-fn until(replica: &Replica, (execution, wait): ExecutionWait) -> Option<Timestamp> {
+fn until(replica: &ClusterState, (execution, wait): ExecutionWait) -> Option<Timestamp> {
     replica.execution(execution)?.waits().find(|(_, present)| *present == wait).map(|(until, _)| until)
 }
 
 /// As [`until`], but a timeout of a parked execution starts again when its hold ends, which is `now` at the earliest.
-fn earliest_end(replica: &Replica, waiting: ExecutionWait, now: Timestamp) -> Option<Timestamp> {
+fn earliest_end(replica: &ClusterState, waiting: ExecutionWait, now: Timestamp) -> Option<Timestamp> {
     let until = until(replica, waiting)?;
     let open = replica.execution(waiting.0)?;
     let timeout = match waiting.1 {
@@ -98,7 +98,7 @@ impl Timers {
     }
 
     /// Rearms a slot's timer from the state, unless the task is taken.
-    pub(super) fn arm_slot(&mut self, slot: u32, replica: &Replica) {
+    pub(super) fn arm_slot(&mut self, slot: u32, replica: &ClusterState) {
         if self.armed.get(slot as usize) != Some(&TAKEN) {
             self.arm(slot, replica.tasks().get(slot).and_then(deadline_of));
         }
@@ -144,7 +144,7 @@ impl Timers {
     }
 
     /// Returns a taken task and rearms it from the state, no earlier than `earliest`.
-    pub(super) fn release(&mut self, slot: u32, replica: &Replica, earliest: Timestamp) {
+    pub(super) fn release(&mut self, slot: u32, replica: &ClusterState, earliest: Timestamp) {
         if let Some(armed) = self.armed.get_mut(slot as usize) {
             *armed = IDLE;
         }
@@ -163,7 +163,7 @@ impl Timers {
     }
 
     /// Removes waits that ended early, once there are many.
-    pub(super) fn drop_stale_waits(&mut self, replica: &Replica) {
+    pub(super) fn drop_stale_waits(&mut self, replica: &ClusterState) {
         if self.waits.len() > WAITS_PER_EXECUTION_MAX * replica.executions().len() + STALE_TIMERS_MAX {
             self.waits.retain(|_, waiting| until(replica, waiting).is_some());
         }
@@ -174,7 +174,7 @@ impl Timers {
         &mut self,
         now: Timestamp,
         limit: usize,
-        replica: &Replica,
+        replica: &ClusterState,
     ) -> Vec<ExecutionWait> {
         let mut ended = Vec::new();
         let mut postponed = Vec::new();
@@ -199,7 +199,12 @@ impl Timers {
     }
 
     /// Returns waits whose end was proposed. Those still pending are rearmed, no earlier than `earliest`.
-    pub(super) fn release_waits(&mut self, ended: &[ExecutionWait], replica: &Replica, earliest: Timestamp) {
+    pub(super) fn release_waits(
+        &mut self,
+        ended: &[ExecutionWait],
+        replica: &ClusterState,
+        earliest: Timestamp,
+    ) {
         for waiting in ended {
             self.taken_waits.remove(waiting);
             if let Some(until) = until(replica, *waiting) {
@@ -237,7 +242,7 @@ pub(super) fn slot_of(event: &Event) -> Option<u32> {
 }
 
 /// Returns the execution that an event made wait, and whether the event opened it.
-pub(super) fn waits_of(event: &Event, replica: &Replica) -> Option<(ExecutionId, bool)> {
+pub(super) fn waits_of(event: &Event, replica: &ClusterState) -> Option<(ExecutionId, bool)> {
     match event {
         // With a million entries, a task lookup is much faster than an execution lookup.
         Event::TaskScheduled { slot, task, task_version, execution, held: false, .. }

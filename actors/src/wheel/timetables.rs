@@ -2,7 +2,7 @@
 //!
 //! It is direct-mapped by task slot: on a collision, the latest task wins.
 
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::plan::{Timetable, TimetableError};
@@ -40,7 +40,7 @@ impl Timetables {
     ///
     /// # Errors
     /// As [`Timetable::of`].
-    pub(super) fn of(&mut self, task: &Task, replica: &Replica) -> Result<Timetable, TimetableError> {
+    pub(super) fn of(&mut self, task: &Task, replica: &ClusterState) -> Result<Timetable, TimetableError> {
         if let Timing::Once { at, .. } = task.rules.timing
             && task.rules.calendars.is_empty()
         {

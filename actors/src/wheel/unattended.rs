@@ -16,7 +16,7 @@ use escapement_domain::execution::state::Holder;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::limits::{ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::rules::Requirement;
 
 /// The shortest time between two scans of the queues. The wheel turns at least once a second.
@@ -31,7 +31,7 @@ pub(super) struct UnattendedQueues {
 
 impl UnattendedQueues {
     /// Restarts a queue's grace period when a worker leases from it. A scan can miss a short lease.
-    pub(super) fn on_record(&mut self, record: &Record, replica: &Replica) {
+    pub(super) fn on_record(&mut self, record: &Record, replica: &ClusterState) {
         let Event::TaskStarted { task, execution, holder: Holder::Outside { .. }, .. } = &record.event else {
             return;
         };
@@ -44,7 +44,7 @@ impl UnattendedQueues {
     }
 
     /// Returns the request that reports the queues whose condition has changed, if there are any.
-    pub(super) fn due(&mut self, replica: &Replica, now: Duration) -> Option<Request> {
+    pub(super) fn due(&mut self, replica: &ClusterState, now: Duration) -> Option<Request> {
         if now < self.next_scan || !replica.supports(Capability::UnattendedQueues) {
             return None;
         }

@@ -17,7 +17,7 @@ use escapement_domain::limits::{
 use escapement_domain::monitor::MonitorRequest;
 use escapement_domain::notification::NotificationRequest;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::breakers::Breakers;
@@ -53,7 +53,12 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
-    pub(super) fn new(replica: &Replica, pauses: Pauses, expiries: Expiries, monotonic: Duration) -> Self {
+    pub(super) fn new(
+        replica: &ClusterState,
+        pauses: Pauses,
+        expiries: Expiries,
+        monotonic: Duration,
+    ) -> Self {
         let breakers = Breakers::of(replica);
         let incidents = IncidentTimers::of(replica);
         let queues = UnattendedQueues::default();
@@ -82,7 +87,7 @@ impl Upkeep {
     }
 
     /// Tracks the deadlines that the records of an entry announce, and arms their timers.
-    pub(super) fn follow(&mut self, timers: &mut Timers, records: &[Record], replica: &Replica) {
+    pub(super) fn follow(&mut self, timers: &mut Timers, records: &[Record], replica: &ClusterState) {
         for record in records {
             self.breakers.on_record(record);
             self.business_days.on_record(record);
@@ -114,7 +119,7 @@ impl Upkeep {
     /// interleaved with it.
     pub(super) fn wanted(
         &mut self,
-        replica: &Replica,
+        replica: &ClusterState,
         now: Timestamp,
         monotonic: Duration,
     ) -> Option<Request> {
@@ -126,7 +131,7 @@ impl Upkeep {
     }
 
     /// Returns due work other than leftovers.
-    fn due(&mut self, replica: &Replica, now: Timestamp, monotonic: Duration) -> Option<Request> {
+    fn due(&mut self, replica: &ClusterState, now: Timestamp, monotonic: Duration) -> Option<Request> {
         if replica.supports(Capability::ClockCorrections) && replica.logged().since(now) > CLOCK_AHEAD_MAX {
             tracing::warn!(logged = %replica.logged(), %now, "a clock that ran ahead was corrected: moving logged time back");
             return Some(Request::CorrectClock { to: now, since: Since });
@@ -193,7 +198,7 @@ impl Upkeep {
     }
 
     /// Returns the next deadline that no event announces.
-    pub(super) fn next(&self, replica: &Replica) -> Option<Timestamp> {
+    pub(super) fn next(&self, replica: &ClusterState) -> Option<Timestamp> {
         let attendance = replica.queue().attended().next().map(|(.., until)| until);
         let minute = replica.queue().next_minute();
         let deadline = replica.deadlines().next();
@@ -225,13 +230,13 @@ mod tests {
     use escapement_domain::limits::CREATES_PER_COMMAND_MAX;
     use escapement_domain::task::action::{Action, Operation};
     use escapement_domain::task::definition::Definition;
-    use escapement_domain::task::rules::Rules;
+    use escapement_domain::task::rules::SchedulingRules;
     use escapement_domain::task::sealed::Sealed;
     use escapement_domain::task::trigger::Trigger;
 
     use super::*;
 
-    fn execute(replica: &mut Replica, index: u64, at: Timestamp, request: Request) {
+    fn execute(replica: &mut ClusterState, index: u64, at: Timestamp, request: Request) {
         let client = Client {
             command: CommandId(u128::from(index)),
             issued_at: at,
@@ -250,7 +255,7 @@ mod tests {
         let definition = Definition::new("staged", Trigger::Manual, nothing);
         let task = |number: usize| NewTask {
             task: TaskId(bulk << 32 | u128::from(part) << 16 | number as u128),
-            rules: Box::new(Rules::of(&definition)),
+            rules: Box::new(SchedulingRules::of(&definition)),
             definition: Sealed::definition(&definition),
             created_at: Timestamp(0),
             next: None,
@@ -262,7 +267,7 @@ mod tests {
     /// A tenant with a large backlog must not keep another tenant's breaker open.
     #[test]
     fn other_due_work_is_interleaved_with_leftover_work() {
-        let mut replica = Replica::default();
+        let mut replica = ClusterState::default();
         let now = Timestamp(0).plus(STAGE_LIFETIME).plus(STAGE_LIFETIME);
         execute(&mut replica, 1, Timestamp(0), stage(1, 0, 1));
         for part in 0..4 {

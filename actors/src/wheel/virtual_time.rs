@@ -12,7 +12,7 @@ use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WAITS_PER_COMMAND_MAX, WINDOW_TICK};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::task::trigger_values::with_schedules;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -35,7 +35,7 @@ pub struct VirtualLeader {
     pub records: Vec<Record>,
     /// The applied commands, if the caller has set it to `Some`.
     pub journal: Option<Vec<Command>>,
-    replica: Replica,
+    replica: ClusterState,
     now: Timestamp,
     index: u64,
     timers: Timers,
@@ -54,7 +54,7 @@ impl VirtualLeader {
     /// An empty cluster.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
-        let replica = Replica::default();
+        let replica = ClusterState::default();
         // The monotonic clock stands still, which turns off the sweeps that only report.
         let upkeep = Upkeep::new(&replica, Pauses::default(), Expiries::default(), Duration::ZERO);
         let (timers, timetables) = (Timers::new(now), Timetables::default());
@@ -73,7 +73,7 @@ impl VirtualLeader {
 
     /// The state.
     #[must_use]
-    pub fn replica(&self) -> &Replica {
+    pub fn replica(&self) -> &ClusterState {
         &self.replica
     }
 

@@ -12,7 +12,7 @@ use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
 use escapement_domain::replica::placement::{Line, WaitNote};
-use escapement_domain::replica::{Replica, WAIT_NOTES_PER_COMMAND_MAX};
+use escapement_domain::replica::{ClusterState, WAIT_NOTES_PER_COMMAND_MAX};
 use escapement_domain::timestamp::{Span, Timestamp};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +51,12 @@ impl WaitNotes {
         self.lines.insert(key, LastNote { note: (**note).clone(), at, refilled_at });
     }
 
-    pub(super) fn due(&mut self, replica: &Replica, now: Timestamp, monotonic: Duration) -> Option<Request> {
+    pub(super) fn due(
+        &mut self,
+        replica: &ClusterState,
+        now: Timestamp,
+        monotonic: Duration,
+    ) -> Option<Request> {
         if monotonic < self.next_sweep || !replica.supports(Capability::WaitNotes) {
             return None;
         }

@@ -14,7 +14,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::limits::LEASE_ENDS_PER_COMMAND_MAX;
 use escapement_domain::planted::Bug;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::timestamp::Span;
 use futures::future::join_all;
@@ -240,7 +240,7 @@ impl LeaseActor {
 }
 
 fn recorded_lease(dependencies: &LeasesDependencies) -> Duration {
-    dependencies.machine.read(Replica::node_lease).into()
+    dependencies.machine.read(ClusterState::node_lease).into()
 }
 
 /// The length of the leases that this leader grants now.
@@ -353,7 +353,7 @@ async fn propose_for_agents(
     if requests.is_empty() {
         return Ok(0);
     }
-    let stamp = dependencies.clocks.stamp(dependencies.machine.read(Replica::log_time))?;
+    let stamp = dependencies.clocks.stamp(dependencies.machine.read(ClusterState::log_time))?;
     let proposals = requests.into_iter().map(|request| {
         let command = Command { stamp, origin: Origin::Scheduler, request: Request::Agent(request, Since) };
         dependencies.log.propose(command.encode())

@@ -16,7 +16,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::Timestamp;
 
 /// How long an agent is silent before it is offline.
@@ -121,7 +121,7 @@ pub(super) fn silence_requests(silent: &[AttemptId]) -> impl Iterator<Item = Age
     chunks.map(|ids| AgentRequest::SetContact { silent: ids.to_vec(), reached: Vec::new() })
 }
 
-fn has_other_host(replica: &Replica, open: &Execution, holder: &AgentId) -> bool {
+fn has_other_host(replica: &ClusterState, open: &Execution, holder: &AgentId) -> bool {
     let Some(needs) = open.rules.requirement.host().filter(|_| !replica.is_bound(open)) else { return false };
     let takes_work = |host: &AgentId| replica.instances(host).is_none_or(Instances::takes_work);
     replica.queue().available_hosts(open.tenant, needs).any(|host| host != holder && takes_work(host))
@@ -129,7 +129,7 @@ fn has_other_host(replica: &Replica, open: &Execution, holder: &AgentId) -> bool
 
 impl ContactTable {
     /// Records heartbeats. If one changes a condition, the next sweep is not delayed.
-    pub(super) fn receive(&mut self, replica: &Replica, agents: &[AgentId], now: Duration) {
+    pub(super) fn receive(&mut self, replica: &ClusterState, agents: &[AgentId], now: Duration) {
         for id in agents {
             self.record_heartbeat(id, now);
             let Some(agent) = replica.agents().get(id) else { continue };
@@ -146,7 +146,7 @@ impl ContactTable {
     }
 
     /// Syncs the table with the state. Returns each change of condition repeatedly, until the state records it.
-    pub(super) fn sweep(&mut self, replica: &Replica, now: Duration, wall_clock: Timestamp) -> Findings {
+    pub(super) fn sweep(&mut self, replica: &ClusterState, now: Duration, wall_clock: Timestamp) -> Findings {
         if now < self.next_sweep {
             return Findings::default();
         }

@@ -11,7 +11,7 @@ use escapement_domain::command::LeaseEnd;
 use escapement_domain::execution::state::{Execution, Holder};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::lease::OVERRUN_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::Timestamp;
 
 /// How long after a timeout heartbeats return an expired lease instead of `cancel`. The SDKs of release 0.3.0 pass whichever they
@@ -38,7 +38,7 @@ struct Lease {
 
 impl Lease {
     /// The time beyond which no heartbeat keeps it.
-    fn limit(&self, replica: &Replica, open: &Execution, now: Duration) -> Duration {
+    fn limit(&self, replica: &ClusterState, open: &Execution, now: Duration) -> Duration {
         let is_kept = self.times_out <= now && replica.outlasts_timeout(open);
         if is_kept { self.times_out + Duration::from(OVERRUN_MAX) } else { self.times_out }
     }
@@ -49,7 +49,7 @@ impl ExternalLeases {
     /// the ended leases, repeatedly until the state records them.
     pub(super) fn sweep(
         &mut self,
-        replica: &Replica,
+        replica: &ClusterState,
         now: Duration,
         wall_clock: Timestamp,
         limit: usize,
@@ -74,7 +74,7 @@ impl ExternalLeases {
     /// Extends a lease; `None` if it has ended, or the state does not know it.
     pub(super) fn extend(
         &mut self,
-        replica: &Replica,
+        replica: &ClusterState,
         open: &Execution,
         token: u64,
         now: Duration,

@@ -32,7 +32,7 @@ pub use self::length::{default_lease, shortest_lease};
 use crate::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, SubmitError,
 };
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::ports::{Clock, Log};
 use crate::supervisor::Supervised;
 
@@ -45,7 +45,7 @@ pub struct LeasesDependencies {
     /// The log of this node.
     pub log: Arc<dyn Log>,
     /// The replicated state.
-    pub machine: Arc<Machine>,
+    pub machine: Arc<LocalReplica>,
     /// This node's clock.
     pub clock: Arc<dyn Clock>,
     /// Tracks clock agreement.

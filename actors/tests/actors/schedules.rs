@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use escapement_actors::intent::{Intent, SubmitError};
-use escapement_domain::command::{Change, Command, NewTask, Origin, Request};
+use escapement_domain::command::{Command, NewTask, OccurrenceOverride, Origin, Request};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::response::Accepted;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 use escapement_domain::task::definition::{Definition, Misfire, MisfirePolicy, Overlap};
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -55,9 +55,11 @@ fn occurrences_are_skipped_and_moved_manually() {
     play(async {
         let cluster = TestCluster::new(1, &[]);
         let task = cluster.create(7, overlapping(10)).await;
-        for (instant, change) in
-            [(20, Change::Skip), (30, Change::Move { to: at(5) }), (40, Change::Move { to: at(55) })]
-        {
+        for (instant, change) in [
+            (20, OccurrenceOverride::Skip),
+            (30, OccurrenceOverride::Move { to: at(5) }),
+            (40, OccurrenceOverride::Move { to: at(55) }),
+        ] {
             execute(
                 &cluster,
                 Intent::OfTask(task, Request::ChangeOccurrence { task, at: at(instant), change }),
@@ -82,7 +84,10 @@ fn a_time_without_an_occurrence_is_rejected_with_the_next_occurrence() {
         let refused = cluster
             .submit(
                 1,
-                Intent::OfTask(task, Request::ChangeOccurrence { task, at: at(15), change: Change::Skip }),
+                Intent::OfTask(
+                    task,
+                    Request::ChangeOccurrence { task, at: at(15), change: OccurrenceOverride::Skip },
+                ),
             )
             .await;
         let Err(SubmitError::Unschedulable { pointer, detail }) = refused else { panic!("{refused:?}") };
@@ -128,7 +133,7 @@ fn a_leader_with_newer_zone_data_replans_every_task_even_after_an_older_leader()
         // As if older zone data had given another time.
         let misplanned = |id| NewTask {
             task: TaskId(id),
-            rules: Box::new(Rules::of(&definition)),
+            rules: Box::new(SchedulingRules::of(&definition)),
             definition: Sealed::definition(&definition),
             created_at: BEGIN,
             next: Some(at(5_400)),

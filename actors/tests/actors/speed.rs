@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::intent::SubmitError;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Clock, Leadership, Log, NoopObserver, UnlimitedDisk};
 use escapement_actors::wheel::{WheelDependencies, WheelHandle};
@@ -18,7 +18,7 @@ use escapement_domain::limits::{CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX};
 use escapement_domain::response::{Accepted, CommandResponse};
 use escapement_domain::schedule::zone_data_version;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -69,11 +69,11 @@ impl Log for NullLog {
     }
 }
 
-fn filled(definition: &Definition, next: Timestamp) -> Arc<Machine> {
-    let machine = Arc::new(Machine::default());
+fn filled(definition: &Definition, next: Timestamp) -> Arc<LocalReplica> {
+    let machine = Arc::new(LocalReplica::default());
     let new = |id: usize| NewTask {
         task: TaskId(id as u128 + 1),
-        rules: Box::new(Rules::of(definition)),
+        rules: Box::new(SchedulingRules::of(definition)),
         definition: Sealed::definition(definition),
         created_at: BEGIN,
         next: Some(next),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::{Clock, Entropy, Leader, Leadership, Log};
 use escapement_actors::task::TaskRouter;
 use escapement_actors::worker::Leases;
@@ -116,7 +116,7 @@ impl Entropy for Counting {
 
 /// The committed state that all nodes share.
 pub(crate) struct Shared {
-    pub(crate) machine: Arc<Machine>,
+    pub(crate) machine: Arc<LocalReplica>,
     pub(crate) begin: Instant,
     index: AtomicU64,
     /// Every command that was proposed, with its node, in order.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use escapement_actors::intent::{Draft, Intent, Submission, SubmitError};
 use escapement_actors::ports::Clock as _;
 use escapement_actors::worker::clocks::ClockWatch;
-use escapement_domain::command::{Change, Client, Idempotency, Request};
+use escapement_domain::command::{Client, Idempotency, OccurrenceOverride, Request};
 use escapement_domain::identifier::{CommandId, NodeId, TaskId};
 use escapement_domain::response::{Accepted, CommandResponse, Rejection};
 use escapement_domain::task::definition::{Definition, Overlap};
@@ -89,7 +89,7 @@ fn a_due_moved_occurrence_is_settled_before_its_task_is_changed_or_deleted() {
         let cluster = TestCluster::new(1, &[]);
         let task = cluster.create(7, noop(every(3_600))).await;
         let move_to = async |instant, to| {
-            let change = Change::Move { to: at(to) };
+            let change = OccurrenceOverride::Move { to: at(to) };
             let moved = cluster
                 .submit(1, Intent::OfTask(task, Request::ChangeOccurrence { task, at: at(instant), change }))
                 .await;

@@ -9,7 +9,7 @@ use escapement_domain::command::{Command, NewTask, Origin, Request};
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{NodeId, TaskId};
 use escapement_domain::task::definition::{Definition, Misfire, MisfirePolicy, Overlap, Retry};
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::Phase;
 use escapement_domain::task::trigger::{IfPast, Trigger};
@@ -213,7 +213,7 @@ fn a_task_that_cannot_be_planned_does_not_block_others() {
         let definition = noop(every(10));
         let broken = NewTask {
             task: TaskId(6),
-            rules: Box::new(Rules::of(&definition)),
+            rules: Box::new(SchedulingRules::of(&definition)),
             definition: Sealed::in_clear(vec![0, 1, 2]),
             created_at: BEGIN,
             next: Some(at(9)),

@@ -4,7 +4,7 @@ use std::ffi::c_long;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use mimalloc::sys::{mi_option_arena_purge_immediate_size, mi_option_arena_purge_min_size};
 
 /// Size of the allocator's smallest page.
@@ -41,7 +41,7 @@ pub async fn purge_periodically() {
 
 /// Lets a busy node keep large blocks until the next purge. It reuses them at once, and would otherwise take
 /// a page fault for each page.
-pub async fn keep_blocks_while_busy(machine: Arc<Machine>) {
+pub async fn keep_blocks_while_busy(machine: Arc<LocalReplica>) {
     let mut applied = machine.watch_applied();
     let mut was_busy = false;
     while was_busy || applied.changed().await.is_ok() {

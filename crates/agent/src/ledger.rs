@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use escapement_actors::agent::Ledger;
+use escapement_actors::agent::LoanStore;
 use escapement_actors::ports::Clock as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::Timestamp;
@@ -20,7 +20,7 @@ const CREATED_FILE: &str = "created";
 /// The file with the ledger's origin, which a copy does not match.
 const ORIGIN_FILE: &str = "origin";
 
-/// The [`Ledger`] of a real host.
+/// The [`LoanStore`] of a real host.
 #[derive(Debug)]
 pub struct DiskLedger {
     directory: PathBuf,
@@ -68,7 +68,7 @@ impl DiskLedger {
     }
 }
 
-impl Ledger for DiskLedger {
+impl LoanStore for DiskLedger {
     fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)> {
         let tasks = self.tasks().inspect_err(|error| tracing::error!(%error, "cannot list the loans"));
         tasks.into_iter().flatten().map(|task| (task, read_checked(&self.path(task)))).collect()

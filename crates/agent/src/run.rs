@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::agent::{AgentDependencies, Ledger as _, Supervisors};
+use escapement_actors::agent::{AgentDependencies, LoanStore as _, Supervisors};
 use escapement_actors::concurrency;
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;

@@ -3,7 +3,7 @@
 //! Slots and other positions that only the replicated state needs are left out: the hash covers the stored
 //! bytes, not this.
 
-use escapement_domain::command::{Change, Programs, WorkerCapabilities};
+use escapement_domain::command::{OccurrenceOverride, Programs, WorkerCapabilities};
 use escapement_domain::event::{
     AttemptEnded, CorrectionEvent, Distribution, Event, ReleaseCause, RequeueCause, SkipReason,
 };
@@ -247,9 +247,9 @@ fn change_data(event: &Event) -> Value {
         }),
         Event::TaskOccurrenceChanged { task, at, change, .. } => {
             let (done, to) = match change {
-                Change::Skip => ("skip", None),
-                Change::Move { to } => ("move", Some(*to)),
-                Change::Restore => ("restore", None),
+                OccurrenceOverride::Skip => ("skip", None),
+                OccurrenceOverride::Move { to } => ("move", Some(*to)),
+                OccurrenceOverride::Restore => ("restore", None),
             };
             json!({ "task_id": task.to_string(), "at": at.to_string(), "do": done, "to": instant(to) })
         }

@@ -8,7 +8,7 @@ use escapement_domain::event::Event;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::{Hash, Record};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::shard::original_of;
 use escapement_domain::task::state::{Phase, Task};
 use escapement_domain::timestamp::Timestamp;
@@ -56,7 +56,7 @@ pub struct Replayed {
     /// Whether events were erased when their tenant was deleted. If so, no replica ever had this state hash.
     pub is_partial: bool,
     /// The resulting state, for further inspection.
-    pub replica: Replica,
+    pub replica: ClusterState,
     /// The requested task at that point, if it existed.
     pub task: Option<Value>,
 }

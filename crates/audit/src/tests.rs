@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::event_log::{EventLog, put_block};
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::persistence::HashChainErrorKind;
 use escapement_actors::ports::{Files, Storage, Tree, Write};
 use escapement_actors::projection::{Projections, dump};
@@ -18,10 +18,10 @@ use escapement_domain::command::{
 };
 use escapement_domain::identifier::{CommandId, Incarnation, NodeId, TaskId, TenantId};
 use escapement_domain::record::{ChainHead, Hash};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::action::{Action, Completion, HttpAction};
-use escapement_domain::task::definition::{Definition, Kind, Overlap, Retry};
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::definition::{Definition, Overlap, Retry, WorkKind};
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -50,7 +50,7 @@ fn definition() -> Definition {
         secrets_in_artifacts: Vec::new(),
     });
     Definition {
-        kind: Kind::TestExecution,
+        kind: WorkKind::TestExecution,
         timeout: Span::minutes(10),
         retry: Retry::DEFAULT,
         overlap: Overlap::Allow,
@@ -60,7 +60,7 @@ fn definition() -> Definition {
 
 /// Applies one command per second to a state machine.
 struct Driver {
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     index: u64,
 }
 
@@ -92,7 +92,7 @@ impl Driver {
         }
         let task = NewTask {
             task: TaskId(id),
-            rules: Box::new(Rules::of(&definition)),
+            rules: Box::new(SchedulingRules::of(&definition)),
             definition: Sealed::definition(&definition),
             created_at: Timestamp(NOW),
             next: Some(Timestamp(NOW + next)),
@@ -135,7 +135,7 @@ impl Driver {
     }
 }
 
-fn run_workload(machine: Arc<Machine>) {
+fn run_workload(machine: Arc<LocalReplica>) {
     let mut driver = Driver { machine, index: 0 };
     let offers =
         WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
@@ -155,10 +155,10 @@ fn run_workload(machine: Arc<Machine>) {
 }
 
 /// Runs a short workload, and leaves the files that a node would have left.
-fn with_workload(storage: Arc<dyn Storage>, files: Arc<dyn Files>) -> Arc<Machine> {
+fn with_workload(storage: Arc<dyn Storage>, files: Arc<dyn Files>) -> Arc<LocalReplica> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     tokio::task::LocalSet::new().block_on(&runtime, async {
-        let machine = Arc::new(Machine::default());
+        let machine = Arc::new(LocalReplica::default());
         let projections = Projections::start(machine.clone(), storage, files).expect("empty");
         run_workload(machine.clone());
         projections.stop().await.expect("written");
@@ -167,7 +167,7 @@ fn with_workload(storage: Arc<dyn Storage>, files: Arc<dyn Files>) -> Arc<Machin
 }
 
 /// A node's data in the first release's layout, with the event log in rows that tests can modify.
-fn in_memory() -> (Arc<Machine>, Archive, Arc<MemoryStorage>) {
+fn in_memory() -> (Arc<LocalReplica>, Archive, Arc<MemoryStorage>) {
     let storage = Arc::new(MemoryStorage::new());
     let files = Arc::new(MemoryFiles::default());
     let machine = with_workload(storage.clone(), files.clone());
@@ -400,7 +400,12 @@ fn events_of_an_interrupted_write_are_excluded_without_an_error() {
 }
 
 /// Blocks as fetched from a node, with the heads from the node's state.
-fn fetched(machine: &Machine, storage: Arc<MemoryStorage>, tenants: &[u32], state: Option<Hash>) -> Archive {
+fn fetched(
+    machine: &LocalReplica,
+    storage: Arc<MemoryStorage>,
+    tenants: &[u32],
+    state: Option<Hash>,
+) -> Archive {
     let chains: Vec<KnownChain> = machine.read(|replica| {
         let known = replica.tenants().iter().zip(0..).filter(|(_, number)| tenants.contains(number));
         known
@@ -419,7 +424,7 @@ fn fetched(machine: &Machine, storage: Arc<MemoryStorage>, tenants: &[u32], stat
 #[test]
 fn fetched_blocks_are_verified_and_replayed_as_a_directory_is() {
     let (machine, archive, storage) = in_memory();
-    let whole = fetched(&machine, storage.clone(), &[0, 1, 2], Some(machine.read(Replica::state_hash)));
+    let whole = fetched(&machine, storage.clone(), &[0, 1, 2], Some(machine.read(ClusterState::state_hash)));
     let summary = |archive: &Archive| {
         let replayed = replay(archive, &ReplayOptions::default(), &mut Vec::new(), &mut |_, _| {});
         (verify(archive, None, &mut |_, _| {}).expect("intact"), replayed.expect("intact").to_json())
@@ -446,7 +451,7 @@ fn a_replay_matches_the_replica_hash_and_reports_a_task() {
     let mut out = Vec::new();
     let options = ReplayOptions { task: Some(TaskId(2)), ..ReplayOptions::default() };
     let replayed = replay(&node, &options, &mut out, &mut |_, _| {}).expect("intact");
-    assert_eq!(replayed.state_hash, machine.read(Replica::state_hash));
+    assert_eq!(replayed.state_hash, machine.read(ClusterState::state_hash));
     let report = replayed.to_json();
     assert_eq!(report["task"]["state"], "paused");
     assert_eq!(report["task"]["name"], "nightly, \"quoted\" 2");

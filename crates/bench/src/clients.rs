@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 
 use super::load::Load;
 use super::report::Report;
-use super::session::{Outcome, Session};
+use super::session::{CallOutcome, Session};
 use super::statistics::{Samples, as_f64};
 
 /// Delay after a busy response without `Retry-After`.
@@ -21,7 +21,7 @@ pub(crate) async fn run(
     clients: u64,
     seconds: u64,
     report: &mut Report,
-    call: impl AsyncFn(&mut Session, u64, u64) -> Result<Outcome, Failure>,
+    call: impl AsyncFn(&mut Session, u64, u64) -> Result<CallOutcome, Failure>,
 ) -> Result<(), Failure> {
     let mut sessions = Vec::new();
     for _ in 0..clients {
@@ -36,8 +36,8 @@ pub(crate) async fn run(
         for number in (0..).take_while(|_| watch.elapsed() < duration) {
             let one = Stopwatch::start();
             match call(&mut session, client, number).await? {
-                Outcome::Done => latency.add(one.elapsed_ms()),
-                Outcome::Busy(wait) => {
+                CallOutcome::Done => latency.add(one.elapsed_ms()),
+                CallOutcome::Busy(wait) => {
                     refused += 1;
                     tokio::time::sleep(wait.map_or(DEFAULT_RETRY_DELAY, |wait| wait.min(duration))).await;
                 }

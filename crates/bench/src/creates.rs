@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::clients;
 use super::load::Load;
 use super::report::Report;
-use super::session::{Call, Outcome, Session};
+use super::session::{Call, CallOutcome, Session};
 
 /// Page size.
 const PAGE: u64 = 1_000;
@@ -30,7 +30,7 @@ pub(crate) async fn measure(
     let create = async |session: &mut Session, client, number| {
         let name = format!("{run}-{client}-{number}");
         let outcome = session.call(Call::Create { key: &name, definition: &definition(&name) }).await?;
-        if outcome == Outcome::Done {
+        if outcome == CallOutcome::Done {
             acknowledged.borrow_mut().push(name);
         }
         Ok(outcome)

@@ -33,7 +33,7 @@ pub(crate) enum Call<'a> {
 
 /// How a call ended.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum CallOutcome {
     Done,
     /// The node was busy. Holds its `Retry-After`, if any.
     Busy(Option<Duration>),
@@ -61,7 +61,7 @@ impl Session {
     }
 
     /// Makes one call. Any response other than success or busy is an error.
-    pub(crate) async fn call(&mut self, call: Call<'_>) -> Result<Outcome, Failure> {
+    pub(crate) async fn call(&mut self, call: Call<'_>) -> Result<CallOutcome, Failure> {
         match self {
             Self::Plain { stream, headers, buffer } => {
                 let exchanged =
@@ -86,10 +86,10 @@ impl Session {
     }
 }
 
-fn outcome(status: StatusCode, wait: Option<Duration>, body: &[u8]) -> Result<Outcome, Failure> {
+fn outcome(status: StatusCode, wait: Option<Duration>, body: &[u8]) -> Result<CallOutcome, Failure> {
     match status {
-        StatusCode::OK | StatusCode::CREATED => Ok(Outcome::Done),
-        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => Ok(Outcome::Busy(wait)),
+        StatusCode::OK | StatusCode::CREATED => Ok(CallOutcome::Done),
+        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => Ok(CallOutcome::Busy(wait)),
         other => {
             Err(Failure::stopped(format!("a request failed with {other}: {}", String::from_utf8_lossy(body))))
         }
@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(&response[head.bytes..], b"busy");
         assert_eq!(
             outcome(head.status, head.wait, b"").ok(),
-            Some(Outcome::Busy(Some(Duration::from_secs(2))))
+            Some(CallOutcome::Busy(Some(Duration::from_secs(2))))
         );
         assert!(Head::parse_complete(b"HTTP/1.1 200 OK\r\n\r\n").is_err(), "the length is unknown");
     }

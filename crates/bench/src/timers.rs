@@ -16,7 +16,7 @@ use super::load::{Load, from_now, sleep_until};
 use super::memory::{self, BYTES_PER_MIB, SETTLE_TIME};
 use super::nodes::Nodes;
 use super::report::Report;
-use super::session::{Call, Outcome, Session};
+use super::session::{Call, CallOutcome, Session};
 use super::statistics::{Samples, as_f64};
 use super::target::Target;
 use super::timer_task::{TimerTask, parameters};
@@ -54,7 +54,7 @@ pub(crate) async fn measure_sets(
         let key = format!("{}-{client}-{number}", task.id);
         let body = format!(r#"{{"in":"{}s","parameters":{}}}"#, FAR.as_secs(), parameters(number));
         let outcome = session.call(Call::SetTimer { task: &task.id, key: &key, body: &body }).await?;
-        if outcome == Outcome::Done {
+        if outcome == CallOutcome::Done {
             acknowledged.borrow_mut().push(key);
         }
         Ok(outcome)

@@ -8,7 +8,7 @@ use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_api::request::Report;
-use escapement_domain::incident::Kind;
+use escapement_domain::incident::IncidentKind;
 use escapement_domain::timestamp::Span;
 use escapement_service::notifications::ProblemLink;
 use serde::Deserialize;
@@ -45,29 +45,29 @@ struct LinkedIncident {
 
 /// The headline of a task's incident, and the words before the time at which it began. The reason is not
 /// shown, because a link may be forwarded and later reasons were not in its message.
-fn describe(task: &str, kind: Kind, count: u32) -> (String, String) {
+fn describe(task: &str, kind: IncidentKind, count: u32) -> (String, String) {
     let times = counted(count as usize, "time", "times");
     let (problem, history) = match kind {
-        Kind::Failure => ("is failing", format!("It has failed {times}; the first failure was")),
-        Kind::Missed => ("missed its schedule", format!("This has happened {times}; the first was")),
-        Kind::Late => ("started late", format!("This has happened {times}; the first was")),
-        Kind::Overdue => ("missed its deadline, or is likely to", "The incident began".into()),
-        Kind::Alert => ("raised an alert", "The incident began".into()),
-        Kind::Unreachable(_) => ("is out of contact with its host", "The incident began".into()),
-        Kind::Breaker
-        | Kind::Queue
-        | Kind::Destination
-        | Kind::Agent(_)
-        | Kind::Duplicate(_)
-        | Kind::Blocked(_)
-        | Kind::Memory(_)
-        | Kind::Declined(_)
-        | Kind::Waiting(_)
-        | Kind::Stopped(_)
-        | Kind::Cancelled(_)
-        | Kind::LeftOut(_)
-        | Kind::Expiring(_)
-        | Kind::Shard(_) => ("has a problem", "The incident began".into()),
+        IncidentKind::Failure => ("is failing", format!("It has failed {times}; the first failure was")),
+        IncidentKind::Missed => ("missed its schedule", format!("This has happened {times}; the first was")),
+        IncidentKind::Late => ("started late", format!("This has happened {times}; the first was")),
+        IncidentKind::Overdue => ("missed its deadline, or is likely to", "The incident began".into()),
+        IncidentKind::Alert => ("raised an alert", "The incident began".into()),
+        IncidentKind::Unreachable(_) => ("is out of contact with its host", "The incident began".into()),
+        IncidentKind::Breaker
+        | IncidentKind::Queue
+        | IncidentKind::Destination
+        | IncidentKind::Agent(_)
+        | IncidentKind::Duplicate(_)
+        | IncidentKind::Blocked(_)
+        | IncidentKind::Memory(_)
+        | IncidentKind::Declined(_)
+        | IncidentKind::Waiting(_)
+        | IncidentKind::Stopped(_)
+        | IncidentKind::Cancelled(_)
+        | IncidentKind::LeftOut(_)
+        | IncidentKind::Expiring(_)
+        | IncidentKind::Shard(_) => ("has a problem", "The incident began".into()),
     };
     (format!("{task} {problem}"), history)
 }
@@ -93,7 +93,8 @@ pub(crate) async fn show(report: Report) -> Page {
     let now = service.now();
     let found = service.notification_service().linked_problem(&link).await?;
     // Below format 17, only failures have links.
-    let kind = service.notification_service().linked_incident(&link).map_or(Kind::Failure, |open| open.kind);
+    let kind =
+        service.notification_service().linked_incident(&link).map_or(IncidentKind::Failure, |open| open.kind);
     let incident = found.map(|found| {
         let name = found.name.unwrap_or_else(|| "A deleted task".into());
         let (headline, history) = describe(&name, kind, found.problem.failures);
@@ -124,8 +125,8 @@ mod tests {
 
     #[test]
     fn only_a_failure_is_called_a_failure() {
-        assert_eq!(describe("nightly", Kind::Failure, 2).0, "nightly is failing");
-        for kind in [Kind::Missed, Kind::Late, Kind::Overdue, Kind::Alert] {
+        assert_eq!(describe("nightly", IncidentKind::Failure, 2).0, "nightly is failing");
+        for kind in [IncidentKind::Missed, IncidentKind::Late, IncidentKind::Overdue, IncidentKind::Alert] {
             let (headline, history) = describe("nightly", kind, 2);
             assert!(!headline.contains("fail") && !history.contains("fail"), "{headline}: {history}");
         }

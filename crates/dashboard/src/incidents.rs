@@ -8,7 +8,7 @@ use askama::Template;
 use escapement_domain::agent::is_node_host;
 use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::identifier::ExecutionId;
-use escapement_domain::incident::Kind;
+use escapement_domain::incident::IncidentKind;
 use escapement_domain::timestamp::Span;
 use escapement_security::Permission;
 use escapement_service::notifications::IncidentView;
@@ -59,29 +59,29 @@ pub(crate) struct AcknowledgementForm {
     hours: u16,
 }
 
-pub(crate) fn describe_problem(kind: Kind, count: u32) -> String {
+pub(crate) fn describe_problem(kind: IncidentKind, count: u32) -> String {
     let times = counted(count as usize, "time", "times");
     match kind {
-        Kind::Failure => format!("Failed {times}"),
-        Kind::Missed => format!("Missed its schedule {times}"),
-        Kind::Late => format!("Started late {times}"),
-        Kind::Overdue => "Deadline missed or at risk".into(),
-        Kind::Alert => "Alert raised".into(),
-        Kind::Breaker => "Circuit breaker open".into(),
-        Kind::Queue => "Queue has no worker".into(),
-        Kind::Destination => "Destination failing".into(),
-        Kind::Agent(_) => "Host offline".into(),
-        Kind::Duplicate(_) => "Agent started twice".into(),
-        Kind::Blocked(_) => "Agent cannot start work".into(),
-        Kind::Declined(_) => "Handed back by workers".into(),
-        Kind::Memory(_) => "Near the memory limit".into(),
-        Kind::Waiting(_) => "Runs wait to start".into(),
-        Kind::Stopped(_) => "Can no longer run".into(),
-        Kind::Cancelled(_) => "Cancelled or skipped by the system".into(),
-        Kind::LeftOut(_) => "Hosts left out".into(),
-        Kind::Expiring(_) => "Running out".into(),
-        Kind::Shard(_) => "Shard silent since a cold start".into(),
-        Kind::Unreachable(_) => "Attempt out of contact".into(),
+        IncidentKind::Failure => format!("Failed {times}"),
+        IncidentKind::Missed => format!("Missed its schedule {times}"),
+        IncidentKind::Late => format!("Started late {times}"),
+        IncidentKind::Overdue => "Deadline missed or at risk".into(),
+        IncidentKind::Alert => "Alert raised".into(),
+        IncidentKind::Breaker => "Circuit breaker open".into(),
+        IncidentKind::Queue => "Queue has no worker".into(),
+        IncidentKind::Destination => "Destination failing".into(),
+        IncidentKind::Agent(_) => "Host offline".into(),
+        IncidentKind::Duplicate(_) => "Agent started twice".into(),
+        IncidentKind::Blocked(_) => "Agent cannot start work".into(),
+        IncidentKind::Declined(_) => "Handed back by workers".into(),
+        IncidentKind::Memory(_) => "Near the memory limit".into(),
+        IncidentKind::Waiting(_) => "Runs wait to start".into(),
+        IncidentKind::Stopped(_) => "Can no longer run".into(),
+        IncidentKind::Cancelled(_) => "Cancelled or skipped by the system".into(),
+        IncidentKind::LeftOut(_) => "Hosts left out".into(),
+        IncidentKind::Expiring(_) => "Running out".into(),
+        IncidentKind::Shard(_) => "Shard silent since a cold start".into(),
+        IncidentKind::Unreachable(_) => "Attempt out of contact".into(),
     }
 }
 
@@ -128,11 +128,13 @@ impl IncidentLine {
             subject: incident.subject.clone(),
             page: match (incident.task, incident.kind) {
                 (Some(task), _) => format!("/tasks/{task}"),
-                (None, Kind::Alert) => "/alerts".into(),
-                (None, Kind::Breaker) => "/limits".into(),
-                (None, Kind::Queue) => format!("/queues/{}", crate::frame::encoded(&incident.subject)),
-                (None, Kind::Agent(_)) if is_node_host(&incident.subject) => "/cluster".into(),
-                (None, Kind::Agent(_) | Kind::Duplicate(_) | Kind::Blocked(_))
+                (None, IncidentKind::Alert) => "/alerts".into(),
+                (None, IncidentKind::Breaker) => "/limits".into(),
+                (None, IncidentKind::Queue) => {
+                    format!("/queues/{}", crate::frame::encoded(&incident.subject))
+                }
+                (None, IncidentKind::Agent(_)) if is_node_host(&incident.subject) => "/cluster".into(),
+                (None, IncidentKind::Agent(_) | IncidentKind::Duplicate(_) | IncidentKind::Blocked(_))
                     if caller.may(Permission::ReadAgents).is_ok() =>
                 {
                     format!("/hosts/{}", encoded(&incident.subject))

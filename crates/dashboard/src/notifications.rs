@@ -8,7 +8,7 @@ use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::Kind;
+use escapement_domain::incident::IncidentKind;
 use escapement_domain::notification::Delivery;
 use escapement_domain::timestamp::Timestamp;
 use escapement_responses::notifications::Destination;
@@ -180,9 +180,9 @@ impl RowBuilder<'_> {
         };
         let url = match (incident.task, incident.kind) {
             (Some(task), _) => Some(format!("/tasks/{task}")),
-            (None, Kind::Alert) => Some("/alerts".to_owned()),
-            (None, Kind::Breaker) => Some("/limits".to_owned()),
-            (None, Kind::Queue) => Some("/queues".to_owned()),
+            (None, IncidentKind::Alert) => Some("/alerts".to_owned()),
+            (None, IncidentKind::Breaker) => Some("/limits".to_owned()),
+            (None, IncidentKind::Queue) => Some("/queues".to_owned()),
             (None, _) => None,
         };
         IncidentRow {
@@ -203,7 +203,7 @@ impl RowBuilder<'_> {
         IncidentRow {
             subject: problem.name.clone().unwrap_or_else(|| "A deleted task".into()),
             url: Some(format!("/tasks/{task}")),
-            problem: describe_problem(Kind::Failure, problem.problem.failures),
+            problem: describe_problem(IncidentKind::Failure, problem.problem.failures),
             reason: String::new(),
             since: self.time(problem.problem.since),
             state: by.map_or_else(|| "Open".into(), |by| format!("Acknowledged by {by}")),

@@ -9,7 +9,7 @@ use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_service::read_models::{ExecutionQuery, ExecutionRow, Outcome};
+use escapement_service::read_models::{AttemptEnding, ExecutionQuery, ExecutionRow};
 
 use super::execution_list::LIVE_COUNT_MAX;
 use super::formatting::{StatusIcon, counted, format_duration, grouped_count};
@@ -314,13 +314,13 @@ fn by_worker<'r>(
 }
 
 /// The status of an execution whose only attempt had this outcome.
-fn ended(outcome: Outcome) -> Status {
+fn ended(outcome: AttemptEnding) -> Status {
     match outcome {
-        Outcome::Succeeded => Status::Succeeded,
-        Outcome::Failed => Status::Failed,
-        Outcome::TimedOut => Status::TimedOut,
-        Outcome::Lost => Status::Lost,
-        Outcome::Cancelled | Outcome::HandedBack => Status::Cancelled,
+        AttemptEnding::Succeeded => Status::Succeeded,
+        AttemptEnding::Failed => Status::Failed,
+        AttemptEnding::TimedOut => Status::TimedOut,
+        AttemptEnding::Lost => Status::Lost,
+        AttemptEnding::Cancelled | AttemptEnding::HandedBack => Status::Cancelled,
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use escapement_actors::concurrency;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::dispatcher::{Dispatcher, DispatcherDependencies};
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::output::OutputCapture;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{
@@ -50,7 +50,7 @@ use super::log::{GroupLog, follow_leadership};
 use super::membership::NodeCluster;
 use super::notifier::Notifier;
 use super::outputs::NodeOutputs;
-use super::prelude::{self, Prelude};
+use super::prelude::{self, SimulatedPast};
 use super::recovery::WorkerGate;
 use super::removal::Removal;
 use super::removed_hosts::remove_hosts_of_former_members;
@@ -69,7 +69,7 @@ pub struct NodeDependencies {
     /// The node id.
     pub node: NodeId,
     /// The replicated state, still empty, so a subscriber added before the start misses nothing.
-    pub machine: Arc<Machine>,
+    pub machine: Arc<LocalReplica>,
     /// Raft options.
     pub raft: Options,
     /// Raft storage.
@@ -175,7 +175,7 @@ pub struct Node {
     /// The node id.
     pub id: NodeId,
     /// The replicated state.
-    pub machine: Arc<Machine>,
+    pub machine: Arc<LocalReplica>,
     /// The replicated log.
     pub group: Group,
     /// The actors' interface to the log.
@@ -230,7 +230,7 @@ impl Node {
     /// As [`Node::start`].
     #[boxed(?Send)]
     pub async fn start_after(
-        prelude: Option<Prelude>,
+        prelude: Option<SimulatedPast>,
         dependencies: NodeDependencies,
         lease: Duration,
     ) -> Result<Self, AssemblyError> {
@@ -369,7 +369,7 @@ impl Node {
 struct Core {
     formation: Formation,
     node: NodeId,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     group: Group,
     log: Arc<GroupLog>,
     leader: LeaderFinder,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::output::{CapturedOutput, OutputPage, OutputPosition};
 use escapement_actors::ports::{
     ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore,
@@ -22,7 +22,7 @@ const ATTEMPTS_PER_READ: usize = 128;
 pub(crate) struct LocalFiles {
     pub(crate) output: Arc<CapturedOutput>,
     pub(crate) artifacts: Option<Arc<dyn ArtifactStore>>,
-    pub(crate) machine: Arc<Machine>,
+    pub(crate) machine: Arc<LocalReplica>,
     pub(crate) disk_space: Arc<DiskSpaceWatch>,
     /// Two writers of the same artifacts would remove each other's files.
     pub(crate) writing: tokio::sync::Mutex<()>,

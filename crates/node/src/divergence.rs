@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::projection::Projections;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Hash;
@@ -28,13 +28,13 @@ pub(crate) struct ReportedHead {
 /// Supplies this node's hash chain heads, and records a reported mismatch.
 #[derive(Clone)]
 pub(crate) struct DivergenceDetector {
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     turn: Arc<AtomicUsize>,
     diverged: watch::Sender<Option<ReportedHead>>,
 }
 
 impl DivergenceDetector {
-    pub(crate) fn new(machine: Arc<Machine>) -> Self {
+    pub(crate) fn new(machine: Arc<LocalReplica>) -> Self {
         Self { machine, turn: Arc::default(), diverged: watch::Sender::new(None) }
     }
 

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::concurrency::join_few;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::Leadership;
 use escapement_actors::worker::clocks::ClockWatch;
 use escapement_domain::codec::Since;
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::identifier::NodeId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_raft::{Group, Transport};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -40,7 +40,7 @@ pub(crate) struct FormatNegotiator {
     pub(crate) newest: u8,
     pub(crate) group: Group,
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) machine: Arc<Machine>,
+    pub(crate) machine: Arc<LocalReplica>,
     pub(crate) clocks: Arc<ClockWatch>,
     pub(crate) leadership: watch::Receiver<Leadership>,
 }
@@ -49,7 +49,7 @@ impl FormatNegotiator {
     /// While this node leads, adopts the newest version that every member can read.
     pub(crate) async fn run(mut self) {
         while self.leadership.wait_for(|now| now.leading).await.is_ok() {
-            let adopted = self.machine.read(Replica::format);
+            let adopted = self.machine.read(ClusterState::format);
             if adopted >= self.newest {
                 // Another leader may support a newer version. This node has nothing to do until leadership
                 // changes.
@@ -83,10 +83,10 @@ impl FormatNegotiator {
     /// Resolves when the version that every member can read is adopted, or at once if a member does not respond.
     pub(crate) async fn adopted(self) {
         let mut applied = self.machine.watch_applied();
-        if self.machine.read(Replica::format) < self.newest
+        if self.machine.read(ClusterState::format) < self.newest
             && let Some(common) = self.common().await
         {
-            while self.machine.read(Replica::format) < common && applied.changed().await.is_ok() {}
+            while self.machine.read(ClusterState::format) < common && applied.changed().await.is_ok() {}
         }
     }
 
@@ -108,7 +108,7 @@ impl FormatNegotiator {
     }
 
     async fn adopt(&self, version: u8) -> bool {
-        let Ok(stamp) = self.clocks.stamp(self.machine.read(Replica::log_time)) else { return false };
+        let Ok(stamp) = self.clocks.stamp(self.machine.read(ClusterState::log_time)) else { return false };
         let request = Request::AdoptFormat { version, since: Since };
         let command = Command { stamp, origin: Origin::Scheduler, request };
         // Bypass the actors' log port, which holds back commands that are newer than the adopted version.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency::join_few;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::Clock;
 use escapement_actors::projection::Projections;
 use escapement_domain::identifier::NodeId;
@@ -68,7 +68,7 @@ enum Blocker {
 #[derive(Clone)]
 pub(crate) struct HistoryGuard {
     pub(crate) node: NodeId,
-    pub(crate) machine: Arc<Machine>,
+    pub(crate) machine: Arc<LocalReplica>,
     pub(crate) projections: Projections,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -243,7 +243,7 @@ mod tests {
                 transport.register(weak);
                 listening.push((transport, service));
             }
-            let machine = Arc::<Machine>::default();
+            let machine = Arc::<LocalReplica>::default();
             let storage = Arc::new(MemoryStorage::default());
             let guard = HistoryGuard {
                 node: NodeId(1),

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::intent::SubmitError;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::{Clock, Leadership, Log, Observer};
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::record::version_of;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::CommandResponse;
 use escapement_raft::{Group, ProposeError, ReadError};
 use futures::future::BoxFuture;
@@ -25,7 +25,7 @@ const FORMAT_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The log of this node.
 pub struct GroupLog {
     group: Group,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     leadership: watch::Receiver<Leadership>,
     clock: Arc<dyn Clock>,
     observer: Arc<dyn Observer>,
@@ -36,7 +36,7 @@ impl GroupLog {
     /// Wraps a group. [`follow_leadership`] updates `leadership`, and `observer` receives commit latencies.
     pub(crate) fn new(
         group: Group,
-        machine: Arc<Machine>,
+        machine: Arc<LocalReplica>,
         leadership: watch::Receiver<Leadership>,
         clock: Arc<dyn Clock>,
         observer: Arc<dyn Observer>,
@@ -141,8 +141,8 @@ fn map_read_error(error: ReadError) -> SubmitError {
 }
 
 /// Waits until every member can read a format version. A newly formed or upgraded cluster adopts it quickly.
-async fn await_format(machine: &Machine, version: u8) -> Result<(), SubmitError> {
-    let adopted = || machine.read(Replica::format);
+async fn await_format(machine: &LocalReplica, version: u8) -> Result<(), SubmitError> {
+    let adopted = || machine.read(ClusterState::format);
     if version <= adopted() {
         return Ok(());
     }

@@ -9,7 +9,7 @@ use escapement_actors::host_samples::HostSamples;
 use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::{Clock, Leader};
 use escapement_actors::projection::Projections;
 use escapement_actors::task::TaskRouter;
@@ -69,7 +69,7 @@ pub(crate) struct PeerRpcHandler {
     pub(crate) projections: Projections,
     pub(crate) group: Group,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) machine: Arc<Machine>,
+    pub(crate) machine: Arc<LocalReplica>,
     pub(crate) callbacks: Callbacks,
     pub(crate) disk_space: Arc<DiskSpaceWatch>,
     pub(crate) vault: Vault,

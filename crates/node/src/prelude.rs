@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::OutputStore;
 use escapement_actors::wheel::VirtualLeader;
 use escapement_domain::identifier::TenantId;
@@ -14,12 +14,13 @@ use futures::future::{LocalBoxFuture, try_join_all};
 const BATCH_COMMANDS: usize = 100;
 
 /// Runs a leader with a journal, and stores the output of its attempts. `None` leaves the node without a past.
-pub type Prelude = Box<dyn FnOnce(Arc<dyn OutputStore>) -> LocalBoxFuture<'static, Option<VirtualLeader>>>;
+pub type SimulatedPast =
+    Box<dyn FnOnce(Arc<dyn OutputStore>) -> LocalBoxFuture<'static, Option<VirtualLeader>>>;
 
 /// Forms the group, and commits the leader's journal.
 pub(crate) async fn commit(
     mut leader: VirtualLeader,
-    machine: &Machine,
+    machine: &LocalReplica,
     group: &Group,
     transport: &dyn Transport,
     formation: &Formation,

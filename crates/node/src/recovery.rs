@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::Leader;
 use escapement_boxed::boxed;
 use escapement_domain::command::Report;
@@ -20,7 +20,7 @@ use super::repairs::{FileKind, Repair, Repairs};
 /// attempts.
 pub(crate) struct WorkerGate {
     pub(crate) leader: Arc<dyn Leader>,
-    pub(crate) machine: Arc<Machine>,
+    pub(crate) machine: Arc<LocalReplica>,
     pub(crate) recovery: watch::Receiver<Option<Recovery>>,
 }
 

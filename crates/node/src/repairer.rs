@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency::join_few;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::persistence::{DamagedFile, DamagedPart};
 use escapement_actors::ports::{History, Log as _};
 use escapement_actors::projection::{Projections, Repaired};
@@ -59,7 +59,7 @@ fn refusal(damaged: &[DamagedFile]) -> String {
 /// Refuses to start a node without peers whose event log lacks events that the Raft log no longer holds.
 pub(crate) async fn check_ends(
     group: &Group,
-    machine: &Machine,
+    machine: &LocalReplica,
     projections: &Projections,
 ) -> Result<(), AssemblyError> {
     for _ in 0..MEMBERS_POLLS {

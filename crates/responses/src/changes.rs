@@ -98,7 +98,12 @@ impl ChangePart {
 impl RecordedChange {
     /// A change with all parts and their values, or its outline.
     #[must_use]
-    pub fn of(service: ChangeService<'_>, caller: &Caller, change: &changes::Change, is_whole: bool) -> Self {
+    pub fn of(
+        service: ChangeService<'_>,
+        caller: &Caller,
+        change: &changes::LoggedChange,
+        is_whole: bool,
+    ) -> Self {
         let mut parts: Vec<_> = change.parts.iter().collect();
         // An outline must not hide the tasks behind the settings.
         parts.shared_sort_by_key(|part| !is_whole && part.subject.kind() != "task");

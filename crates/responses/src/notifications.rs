@@ -1,6 +1,6 @@
 //! Response types for notifications.
 
-use escapement_domain::incident::Kind;
+use escapement_domain::incident::IncidentKind;
 use escapement_domain::notification::Delivery;
 use escapement_domain::words::Words;
 use escapement_service::notifications::input::{Escalation, TaskScope};
@@ -97,7 +97,7 @@ pub struct Incident {
     /// `failure`, `missed`, `late`, `overdue`, `alert`, `breaker`, `queue`, `destination`, `agent`, `unreachable`, `duplicate`,
     /// `blocked`, `shard`, `memory` or `declined`.
     #[schema(value_type = String, example = "failure")]
-    pub kind: OpenEnum<Kind>,
+    pub kind: OpenEnum<IncidentKind>,
     /// The name of the task, alert rule, breaker target, queue, agent or notification.
     pub subject: String,
     /// The task, if it is about one.

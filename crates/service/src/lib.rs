@@ -82,7 +82,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::SubmitError;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Clock, Entropy, Leader, Log};
 use escapement_actors::queue_watch::QueueWatch;
@@ -148,7 +148,7 @@ pub struct ServiceDependencies {
     /// The name of the cluster.
     pub name: Arc<str>,
     /// The replicated state.
-    pub machine: Arc<Machine>,
+    pub machine: Arc<LocalReplica>,
     /// The workers that are waiting on this node for queued work.
     pub queues: QueueWatch,
     /// Runs the work that grows with a user's input.

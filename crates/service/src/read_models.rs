@@ -28,9 +28,9 @@ use crate::shards::{FileCopy, StoredFile};
 pub use escapement_actors::event_log::EventPage;
 pub use escapement_actors::output::{LineStream, OutputCursor, OutputLine, OutputPage};
 pub use escapement_actors::projection::{
-    AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, ExecutionAggregates, ExecutionMetrics,
-    ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, Mark, MarkedPage, MillisHistogram,
-    Outcome, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics, StepRounds,
+    AttemptEnding, AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, ExecutionAggregates,
+    ExecutionMetrics, ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, Mark, MarkedPage,
+    MillisHistogram, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics, StepRounds,
     StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
 };
 

@@ -12,7 +12,7 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::intent::{
     self, AgentBatch, AgentBatchReply, Heartbeat, Intent, Renewal, Renewed, Submission, SubmitError,
 };
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Clock, Entropy, Leader, Leadership, Log, NoopObserver, UnlimitedDisk};
 use escapement_actors::projection::Projections;
@@ -27,7 +27,7 @@ use escapement_domain::command::{
 use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::execution::failure::Failure;
 use escapement_domain::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::CommandResponse;
 use escapement_domain::start::StartRequest;
 use escapement_domain::task::plan::{self, Delay, Timetable};
@@ -105,7 +105,7 @@ impl Entropy for Counting {
 }
 
 struct TestLog {
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     clock: Arc<TestClock>,
     index: AtomicU64,
     link: Arc<Mutex<LeaderLink>>,
@@ -152,7 +152,7 @@ impl Log for TestLog {
 struct TestLeader {
     router: TaskRouter,
     log: Arc<TestLog>,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     link: Arc<Mutex<LeaderLink>>,
 }
 
@@ -322,7 +322,7 @@ pub struct TestNode {
     /// The service under test.
     pub service: Service,
     /// Its replicated state.
-    pub machine: Arc<Machine>,
+    pub machine: Arc<LocalReplica>,
     /// Its read models.
     pub projections: Projections,
     /// Its stand-in for the Raft group.
@@ -360,7 +360,7 @@ impl TestNode {
 
     /// Starts a node without a worker. Must be called in a `LocalSet`.
     pub fn start() -> Self {
-        let machine = Arc::new(Machine::default());
+        let machine = Arc::new(LocalReplica::default());
         let clock = Arc::new(TestClock(AtomicI64::new(0)));
         let link = Arc::new(Mutex::new(LeaderLink::Open));
         let leads = Leadership { term: 1, leader: Some(NodeId(1)), leading: true };
@@ -512,8 +512,8 @@ impl TestNode {
         }
 
         for _ in 0..ROUNDS {
-            while self.machine.read(Replica::has_date_questions) {
-                self.scheduler(DateRequest::Plan(self.machine.read(Replica::date_plans)).into());
+            while self.machine.read(ClusterState::has_date_questions) {
+                self.scheduler(DateRequest::Plan(self.machine.read(ClusterState::date_plans)).into());
             }
 
             let mut due = Vec::new();
@@ -587,7 +587,7 @@ impl TestNode {
 }
 
 /// A task's timetable.
-pub fn timetable_of(task: &Task, replica: &Replica) -> Timetable {
+pub fn timetable_of(task: &Task, replica: &ClusterState) -> Timetable {
     Timetable::of(task, replica.calendars().named_by(task)).expect("intact")
 }
 

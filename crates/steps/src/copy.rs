@@ -19,7 +19,7 @@ use url::Url;
 
 use self::folder::Folder;
 use self::paths::{Selection, Target, check_target, split};
-use self::place::{Entry, Kind, Place, Waiter};
+use self::place::{Entry, EntryKind, Place, Waiter};
 use crate::attempt::{Attempt, Failure};
 use crate::inputs::Inputs;
 
@@ -186,7 +186,7 @@ impl Transfer<'_> {
         let mut sources = Vec::new();
         for path in selection.paths(self.source)? {
             match self.source_entry(&path)? {
-                Some(entry) if entry.kind == Kind::File => sources.push(Source { path, entry }),
+                Some(entry) if entry.kind == EntryKind::File => sources.push(Source { path, entry }),
                 Some(_) if !selection.has_wildcards() => {
                     return Err(Failure(format!(
                         "{shown} is not a file; for the files of a folder, add `/*`"
@@ -239,7 +239,7 @@ impl Transfer<'_> {
 
     fn targets_of(&self, sources: &[Source], to: &str) -> Result<Vec<Target>, Failure> {
         let is_folder = matches!(split(to).1, "" | ".")
-            || self.target_entry(to)?.is_some_and(|entry| entry.kind == Kind::Folder);
+            || self.target_entry(to)?.is_some_and(|entry| entry.kind == EntryKind::Folder);
         if !is_folder && sources.len() > 1 {
             let count = sources.len();
             return Err(Failure(format!(
@@ -257,7 +257,7 @@ impl Transfer<'_> {
             let replaced = self.target_entry(&path)?;
             if let Some(replaced) = &replaced {
                 let shown = self.target.show(&path);
-                if replaced.kind != Kind::File {
+                if replaced.kind != EntryKind::File {
                     return Err(Failure(format!("{shown} exists, and is not a file")));
                 }
                 if *replaced == source.entry {

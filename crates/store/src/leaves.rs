@@ -14,7 +14,7 @@ use escapement_actors::ports::{Cipher, Tree};
 
 use super::leaf_files::{LeafFiles, Location};
 use super::record::{read_record, write_record};
-use super::run::{Change, Run, bytes_of, merge};
+use super::run::{RowChange, Run, bytes_of, merge};
 
 /// The first byte of a leaf, two bit flips away from the version bytes of a standalone row. Its record
 /// follows.
@@ -80,12 +80,12 @@ impl Leaves<'_> {
         (from, to): (&[u8], &[u8]),
         limit: usize,
         reverse: bool,
-        newer: impl Iterator<Item = Change<'c>>,
+        newer: impl Iterator<Item = RowChange<'c>>,
     ) -> io::Result<Vec<Row>> {
         // The leaf that begins before `from` may reach into the range.
         let begin = self.leaf_of(from)?.map_or_else(|| from.into(), |(first, _)| first);
         let mut leaves = self.tree.range::<&[u8], _>(&*begin..to);
-        let owned = |(key, value): Change<'_>| (key.to_vec(), value.map(<[u8]>::to_vec));
+        let owned = |(key, value): RowChange<'_>| (key.to_vec(), value.map(<[u8]>::to_vec));
         let mut rows = Run::default();
         let mut left = 0..0;
         let mut outcome = Ok(());
@@ -108,7 +108,7 @@ impl Leaves<'_> {
     /// building the next.
     pub(crate) fn step<'c>(
         &self,
-        changes: &mut Peekable<impl Iterator<Item = Change<'c>>>,
+        changes: &mut Peekable<impl Iterator<Item = RowChange<'c>>>,
     ) -> io::Result<Option<MergeStep>> {
         let mut step = None::<MergeStep>;
         while let Some(&(key, _)) = changes.peek() {
@@ -129,7 +129,7 @@ impl Leaves<'_> {
     fn replace_leaf<'c>(
         &self,
         key: &[u8],
-        changes: &mut Peekable<impl Iterator<Item = Change<'c>>>,
+        changes: &mut Peekable<impl Iterator<Item = RowChange<'c>>>,
         step: &mut MergeStep,
     ) -> io::Result<()> {
         let leaf = self.leaf_of(key)?;
@@ -181,7 +181,7 @@ impl Leaves<'_> {
         }
     }
 
-    fn encode_leaf(&self, rows: &[Change<'_>]) -> io::Result<Vec<u8>> {
+    fn encode_leaf(&self, rows: &[RowChange<'_>]) -> io::Result<Vec<u8>> {
         let mut before: &[u8] = &[];
         let packed: Vec<Packed<'_>> = rows
             .iter()
@@ -252,10 +252,10 @@ fn decompress(content: &[u8]) -> io::Result<Vec<u8>> {
 /// Splits rows into non-empty leaves. After an append more appends are likely, so all leaves but the last are
 /// full. Otherwise the leaves are of equal size, so that each has free space.
 fn split_into_leaves<'r, 'c>(
-    rows: &'r [Change<'c>],
+    rows: &'r [RowChange<'c>],
     full: usize,
     is_appended: bool,
-) -> impl Iterator<Item = &'r [Change<'c>]> {
+) -> impl Iterator<Item = &'r [RowChange<'c>]> {
     let all: usize = rows.iter().copied().map(bytes_of).sum();
     let enough = if is_appended { full } else { all.div_ceil(all.div_ceil(full).max(1)) };
     let mut filled = 0;

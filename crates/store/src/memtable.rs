@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use escapement_actors::ports::{Tree, Write};
 
-use super::run::{Change, Run, merge};
+use super::run::{RowChange, Run, merge};
 
 /// Runs of this size are no longer merged, because merging temporarily doubles their memory.
 const RUN_BYTES_MAX: usize = 1 << 20;
@@ -17,11 +17,11 @@ const RUN_BYTES_MAX: usize = 1 << 20;
 pub(crate) type Batch = Vec<(Tree, Run)>;
 
 /// Changes in ascending or descending key order.
-pub(crate) type Changes<'a> = Box<dyn Iterator<Item = Change<'a>> + 'a>;
+pub(crate) type Changes<'a> = Box<dyn Iterator<Item = RowChange<'a>> + 'a>;
 
 /// Sorts writes into one run per tree.
 pub(crate) fn batch_of(writes: &[Write]) -> Batch {
-    let mut trees = BTreeMap::<Tree, Vec<Change<'_>>>::new();
+    let mut trees = BTreeMap::<Tree, Vec<RowChange<'_>>>::new();
     for Write { tree, key, value } in writes {
         trees.entry(*tree).or_default().push((key, value.as_deref()));
     }
@@ -59,7 +59,7 @@ impl Memtable {
     }
 
     /// The latest change of a row.
-    pub(crate) fn get(&self, tree: Tree, key: &[u8]) -> Option<Change<'_>> {
+    pub(crate) fn get(&self, tree: Tree, key: &[u8]) -> Option<RowChange<'_>> {
         self.runs(tree).iter().rev().find_map(|run| run.get(key))
     }
 

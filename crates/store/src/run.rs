@@ -9,7 +9,7 @@ const LENGTHS: usize = 8;
 const REMOVED: u32 = u32::MAX;
 
 /// A key and its new value; none for a row that is removed.
-pub(crate) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
+pub(crate) type RowChange<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// Changes in order, one for each key.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -25,7 +25,7 @@ impl Run {
     }
 
     /// Sorts changes; of several for one key the last one counts.
-    pub(crate) fn sorted(mut changes: Vec<Change<'_>>) -> Self {
+    pub(crate) fn sorted(mut changes: Vec<RowChange<'_>>) -> Self {
         changes.reverse();
         changes.sort_by_key(|(key, _)| *key);
         changes.dedup_by_key(|(key, _)| *key);
@@ -54,7 +54,7 @@ impl Run {
     }
 
     /// Appends a change whose key comes after all others.
-    pub(crate) fn push(&mut self, (key, value): Change<'_>) {
+    pub(crate) fn push(&mut self, (key, value): RowChange<'_>) {
         // Rows are bounded far below 4 GiB.
         let lengths = [key.len() as u32, value.map_or(REMOVED, |value| value.len() as u32)];
         self.starts.push(self.bytes.len());
@@ -64,11 +64,11 @@ impl Run {
     }
 
     /// The change at a position below [`Run::len`].
-    pub(crate) fn at(&self, position: usize) -> Change<'_> {
+    pub(crate) fn at(&self, position: usize) -> RowChange<'_> {
         self.starting_at(self.starts[position])
     }
 
-    fn starting_at(&self, start: usize) -> Change<'_> {
+    fn starting_at(&self, start: usize) -> RowChange<'_> {
         // Each start is that of a whole change.
         first_in(&self.bytes[start..]).unwrap_or_default()
     }
@@ -79,12 +79,12 @@ impl Run {
         position(from)..position(to)
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<Change<'_>> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<RowChange<'_>> {
         let position = self.starts.binary_search_by_key(&key, |start| self.starting_at(*start).0);
         position.ok().map(|position| self.at(position))
     }
 
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = Change<'_>> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = RowChange<'_>> {
         self.starts.iter().map(|start| self.starting_at(*start))
     }
 
@@ -100,11 +100,11 @@ impl Run {
 }
 
 /// Bytes of key and value.
-pub(crate) fn bytes_of((key, value): Change<'_>) -> usize {
+pub(crate) fn bytes_of((key, value): RowChange<'_>) -> usize {
     key.len() + value.map_or(0, <[u8]>::len)
 }
 
-fn first_in(bytes: &[u8]) -> Option<Change<'_>> {
+fn first_in(bytes: &[u8]) -> Option<RowChange<'_>> {
     let (key, rest) = bytes.split_first_chunk()?;
     let (value, rest) = rest.split_first_chunk()?;
     let (key, rest) = rest.split_at_checked(u32::from_le_bytes(*key) as usize)?;

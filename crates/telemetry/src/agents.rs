@@ -3,7 +3,7 @@
 
 use escapement_domain::agent::Agent;
 use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -29,7 +29,7 @@ impl AgentMetrics {
     }
 
     /// Sets the gauges from the replicated state.
-    pub fn sample(&self, replica: &Replica) {
+    pub fn sample(&self, replica: &ClusterState) {
         let mut counts = [0; CONDITIONS.len()];
         for (_, agent) in replica.agents().iter().filter(|((tenant, _), _)| *tenant != TenantId::CLUSTER) {
             counts[condition_index(agent)] += 1;

@@ -4,7 +4,7 @@
 use std::sync::atomic::AtomicU64;
 
 use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -38,11 +38,11 @@ impl MemoryMetrics {
         ] {
             registry.register(name, help, gauge.clone());
         }
-        self.sample(&Replica::default());
+        self.sample(&ClusterState::default());
     }
 
     /// Sets the gauges from the replicated state.
-    pub fn sample(&self, replica: &Replica) {
+    pub fn sample(&self, replica: &ClusterState) {
         for (kind, bytes) in replica.memory_usage(None).by_kind() {
             self.used.get_or_create(&KindLabels { kind }).set(bytes);
         }

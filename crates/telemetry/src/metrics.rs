@@ -32,7 +32,7 @@ const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset
 
 /// How an execution ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Outcome {
+pub enum ExecutionEnding {
     /// It succeeded.
     Succeeded,
     /// It failed, with no retry left.
@@ -47,12 +47,12 @@ pub enum Outcome {
     Skipped,
 }
 
-impl Outcome {
+impl ExecutionEnding {
     const ALL: [Self; 6] =
         [Self::Succeeded, Self::Failed, Self::Cancelled, Self::TimedOut, Self::Lost, Self::Skipped];
 }
 
-impl EncodeLabelValue for Outcome {
+impl EncodeLabelValue for ExecutionEnding {
     fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> Result<(), fmt::Error> {
         let name = match self {
             Self::Succeeded => "succeeded",
@@ -89,7 +89,7 @@ impl EncodeLabelValue for StatusClass {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct OutcomeLabels {
     /// How it ended.
-    pub outcome: Outcome,
+    pub outcome: ExecutionEnding,
 }
 
 /// The labels of the breakers' gauge.
@@ -268,7 +268,7 @@ impl Metrics {
             http_latency: Family::new_with_constructor(latency_histogram),
         };
         // `rate()` misses the increase with which a series first appears.
-        for outcome in Outcome::ALL {
+        for outcome in ExecutionEnding::ALL {
             metrics.executions.get_or_create(&OutcomeLabels { outcome }).inc_by(0);
         }
         metrics.register(&mut registry);
@@ -380,7 +380,7 @@ impl Metrics {
     }
 
     /// Counts an execution that ended.
-    pub fn execution_ended(&self, outcome: Outcome) {
+    pub fn execution_ended(&self, outcome: ExecutionEnding) {
         self.executions.get_or_create(&OutcomeLabels { outcome }).inc();
     }
 
@@ -455,7 +455,7 @@ mod tests {
         let clone = metrics.clone();
         clone.fires.inc();
         clone.late(Duration::from_millis(3));
-        clone.execution_ended(Outcome::TimedOut);
+        clone.execution_ended(ExecutionEnding::TimedOut);
         clone.is_leader.set(1);
         clone.applied_index.set(42);
         check(&metrics, "escapement_fires_total 1");

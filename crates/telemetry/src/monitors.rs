@@ -3,7 +3,7 @@
 
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::monitor::MonitorState;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::words::Words as _;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
@@ -28,7 +28,7 @@ impl MonitorMetrics {
     }
 
     /// Sets the gauges from the replicated state.
-    pub fn sample(&self, replica: &Replica) {
+    pub fn sample(&self, replica: &ClusterState) {
         let tenants = (0..).map(TenantId).take(replica.tenants().len());
         let monitors = tenants.flat_map(|tenant| replica.monitors().of(tenant, TaskId(0)));
         self.set(&monitors.map(|(_, monitor)| monitor.state).collect::<Vec<_>>());

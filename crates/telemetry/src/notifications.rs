@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::incident::Kind;
+use escapement_domain::incident::IncidentKind;
 use escapement_domain::replica::notifications::Notifications;
 use escapement_domain::words::Words as _;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -40,14 +40,14 @@ impl NotificationMetrics {
 
     /// Sets the gauges from the replicated state.
     pub fn sample(&self, notifications: &Notifications) {
-        let mut incidents = BTreeMap::<Kind, usize>::new();
+        let mut incidents = BTreeMap::<IncidentKind, usize>::new();
         let mut failing = 0;
         let mut waiting = 0;
         let mut undelivered = 0;
         for (tenant, name, stored) in notifications.all() {
             let Some(tracker) = notifications.tracker(tenant, name) else {
                 // Below format 17, a notification has only failing tasks and one delivery error.
-                *incidents.entry(Kind::Failure).or_default() += stored.problems.len();
+                *incidents.entry(IncidentKind::Failure).or_default() += stored.problems.len();
                 failing += usize::from(stored.delayed.is_some());
                 continue;
             };
@@ -66,8 +66,8 @@ impl NotificationMetrics {
         self.undelivered_messages.set(gauge_value(undelivered));
     }
 
-    fn set_incidents(&self, counts: &BTreeMap<Kind, usize>) {
-        for &(word, kind) in Kind::WORDS {
+    fn set_incidents(&self, counts: &BTreeMap<IncidentKind, usize>) {
+        for &(word, kind) in IncidentKind::WORDS {
             let count = counts.get(&kind).copied().unwrap_or(0);
             self.incidents.get_or_create(&IncidentLabels { kind: word }).set(gauge_value(count));
         }

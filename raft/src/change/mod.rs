@@ -30,7 +30,7 @@ pub use error::ChangeError;
 
 /// A change of the membership or of the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Change {
+pub(crate) enum GroupChange {
     /// Adds a learner, which receives the log and does not vote. For an existing member, updates its address.
     AddLearner {
         /// The node ID.
@@ -61,14 +61,14 @@ const PRECONDITION_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Inner {
     /// Makes a change here or, when this node does not lead, at the leader.
-    pub(crate) async fn change(&self, change: Change) -> Result<(), ChangeError> {
+    pub(crate) async fn change(&self, change: GroupChange) -> Result<(), ChangeError> {
         let deadline = runtime::now() + self.options.change_timeout;
         let mut at = self.local;
         // Whether an earlier attempt may have succeeded unseen.
         let mut repeated = false;
         // The leader cannot reach a node that has moved, so that node does not know the leader and tries each
         // member in turn.
-        let has_moved = matches!(change, Change::AddLearner { node, .. } if node == self.local);
+        let has_moved = matches!(change, GroupChange::AddLearner { node, .. } if node == self.local);
         let mut asked = 0;
         loop {
             let result = if at == self.local {
@@ -79,7 +79,7 @@ impl Inner {
             let error = match result {
                 Ok(()) => return Ok(()),
                 Err(ChangeError::UnknownNode { .. })
-                    if repeated && matches!(change, Change::Remove { .. }) =>
+                    if repeated && matches!(change, GroupChange::Remove { .. }) =>
                 {
                     return Ok(());
                 }
@@ -113,7 +113,7 @@ impl Inner {
         }
     }
 
-    async fn forward(&self, to: NodeId, change: &Change) -> Result<(), ChangeError> {
+    async fn forward(&self, to: NodeId, change: &GroupChange) -> Result<(), ChangeError> {
         let unknown = |reason: String| ChangeError::Unknown { reason };
         let member = self.metrics().membership_config.get_node(&to).cloned();
         let member = member.ok_or(ChangeError::NotLeader { leader: None })?;
@@ -139,7 +139,7 @@ impl Inner {
     }
 
     /// Makes a change as the leader.
-    pub(crate) async fn change_as_leader(&self, change: &Change) -> Result<(), ChangeError> {
+    pub(crate) async fn change_as_leader(&self, change: &GroupChange) -> Result<(), ChangeError> {
         if let Some(failure) = self.latch.get() {
             return Err(ChangeError::Stopped { reason: failure.to_string() });
         }
@@ -148,7 +148,7 @@ impl Inner {
             let leader = metrics.current_leader.filter(|leader| *leader != self.local);
             return Err(ChangeError::NotLeader { leader });
         }
-        if let Change::TransferLeadership { to } = change {
+        if let GroupChange::TransferLeadership { to } = change {
             return self.transfer(*to).await;
         }
         // Keeps the membership from changing between validation and proposal.
@@ -157,10 +157,10 @@ impl Inner {
             self.propose(leave_joint_change()).await?;
         }
         match change {
-            Change::AddLearner { node, address } => self.add_learner(*node, address).await,
-            Change::Promote { node } => self.promote(*node).await,
-            Change::Remove { node } => self.remove(*node).await,
-            Change::TransferLeadership { .. } => Ok(()),
+            GroupChange::AddLearner { node, address } => self.add_learner(*node, address).await,
+            GroupChange::Promote { node } => self.promote(*node).await,
+            GroupChange::Remove { node } => self.remove(*node).await,
+            GroupChange::TransferLeadership { .. } => Ok(()),
         }
     }
 

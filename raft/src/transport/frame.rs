@@ -24,7 +24,7 @@ pub(super) const OVERHEAD: usize = LENGTH + BEFORE_CHECKSUM + CHECKSUM + HEAD;
 
 /// The kind of a frame. New kinds are only appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FrameKind {
     Handshake = 0,
     Welcome = 1,
     Refused = 2,
@@ -37,9 +37,9 @@ pub(super) enum Kind {
     Pong = 9,
 }
 
-impl Kind {
+impl FrameKind {
     fn from_byte(byte: u8) -> Option<Self> {
-        use Kind::{
+        use FrameKind::{
             ApplicationRequest, Failed, GroupRequest, Handshake, HelloRequest, Ping, Pong, Refused, Response,
             Welcome,
         };
@@ -62,7 +62,7 @@ impl Kind {
 /// One message on a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Frame {
-    pub(super) kind: Kind,
+    pub(super) kind: FrameKind,
     /// Matches a response to its request.
     pub(super) id: u64,
     pub(super) group: GroupId,
@@ -70,12 +70,12 @@ pub(super) struct Frame {
 }
 
 impl Frame {
-    pub(super) fn new(kind: Kind, id: u64, body: impl Into<Bytes>) -> Self {
+    pub(super) fn new(kind: FrameKind, id: u64, body: impl Into<Bytes>) -> Self {
         Self { kind, id, group: GroupId(0), body: body.into() }
     }
 
     pub(super) fn refused(reason: &str) -> Self {
-        Self::new(Kind::Refused, 0, reason.as_bytes().to_vec())
+        Self::new(FrameKind::Refused, 0, reason.as_bytes().to_vec())
     }
 
     pub(super) fn text(&self) -> String {
@@ -141,7 +141,7 @@ pub(super) async fn read<R: AsyncRead + Unpin>(from: &mut R) -> Result<Option<Fr
         return Err(FrameError::Checksum);
     }
     let head = &bytes[CHECKSUM..CHECKSUM + HEAD];
-    let kind = Kind::from_byte(head[0]).ok_or(FrameError::Kind(head[0]))?;
+    let kind = FrameKind::from_byte(head[0]).ok_or(FrameError::Kind(head[0]))?;
     let id = number(&head[1..9]);
     let group = GroupId(number(&head[9..]));
     Ok(Some(Frame { kind, id, group, body: bytes.slice(CHECKSUM + HEAD..) }))
@@ -157,8 +157,12 @@ mod tests {
 
     async fn check(damage: impl Fn(&mut Vec<u8>)) -> Result<Option<Frame>, FrameError> {
         let mut bytes = Vec::new();
-        let frame =
-            Frame { kind: Kind::Response, id: 1 << 40, group: GroupId(7), body: Bytes::from_static(b"body") };
+        let frame = Frame {
+            kind: FrameKind::Response,
+            id: 1 << 40,
+            group: GroupId(7),
+            body: Bytes::from_static(b"body"),
+        };
         write(&mut bytes, &frame).await.unwrap();
         damage(&mut bytes);
         let read = read(&mut &bytes[..]).await?;

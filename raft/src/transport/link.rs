@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep_until, timeout};
 
 use super::dispatcher::{Destination, Handshake, disk_lost};
-use super::frame::{self, Frame, FrameError, Kind};
+use super::frame::{self, Frame, FrameError, FrameKind};
 use super::security::{ConnectionSecurity, PeerStream};
 use super::{Lane, Local, TransportError};
 use crate::limits::LINK_QUEUE;
@@ -180,7 +180,7 @@ async fn perform_handshake<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<S, TransportError> {
     let body = wire::encode(&target.handshake).map_err(|error| target.refused(error))?;
     let lost = |error: std::io::Error| target.unreachable(error);
-    frame::write(&mut stream, &Frame::new(Kind::Handshake, 0, body)).await.map_err(lost)?;
+    frame::write(&mut stream, &Frame::new(FrameKind::Handshake, 0, body)).await.map_err(lost)?;
     stream.flush().await.map_err(lost)?;
     let response = match frame::read(&mut stream).await {
         Ok(Some(response)) => response,
@@ -189,14 +189,14 @@ async fn perform_handshake<S: AsyncRead + AsyncWrite + Unpin>(
         Err(error) => return Err(target.unreachable(error)),
     };
     match response.kind {
-        Kind::Welcome => {
+        FrameKind::Welcome => {
             let local: Local = wire::decode(&response.body).map_err(|error| target.refused(error))?;
             match target.disk {
                 Some(disk) if disk != local.disk => Err(target.refused(disk_lost(local.node))),
                 _ => Ok(stream),
             }
         }
-        Kind::Refused => Err(target.refused(response.text())),
+        FrameKind::Refused => Err(target.refused(response.text())),
         other => Err(target.refused(format!("unexpected handshake response {other:?}"))),
     }
 }
@@ -290,7 +290,7 @@ impl Connection {
                         return Some(format!("silent for {} ms", silent.as_millis()));
                     }
                     Some(silent) if silent > CHECK_INTERVAL => {
-                        let ping = Frame::new(Kind::Ping, 0, Bytes::new());
+                        let ping = Frame::new(FrameKind::Ping, 0, Bytes::new());
                         if let Err(error) = frame::write(&mut to, &ping).await {
                             return Some(error.to_string());
                         }
@@ -319,9 +319,9 @@ impl Connection {
             return Ok(());
         }
         let (kind, group) = match request.destination {
-            Destination::Group(group) => (Kind::GroupRequest, Some(group)),
-            Destination::Application => (Kind::ApplicationRequest, None),
-            Destination::Hello(group) => (Kind::HelloRequest, Some(group)),
+            Destination::Group(group) => (FrameKind::GroupRequest, Some(group)),
+            Destination::Application => (FrameKind::ApplicationRequest, None),
+            Destination::Hello(group) => (FrameKind::HelloRequest, Some(group)),
         };
         {
             let mut waiting = self.waiting.lock();
@@ -347,8 +347,10 @@ impl Connection {
                 Err(error) => return Some(error.to_string()),
             };
             let result = match response.kind {
-                Kind::Response => Ok(response.body),
-                Kind::Failed => Err(TransportError::Remote { to: label.clone(), reason: response.text() }),
+                FrameKind::Response => Ok(response.body),
+                FrameKind::Failed => {
+                    Err(TransportError::Remote { to: label.clone(), reason: response.text() })
+                }
                 _ => continue,
             };
             if let Some(reply) = self.waiting.lock().remove(&response.id) {

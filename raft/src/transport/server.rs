@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::dispatcher::{Destination, Handshake, RequestDispatcher};
-use super::frame::{self, Frame, FrameError, Kind, OVERHEAD};
+use super::frame::{self, Frame, FrameError, FrameKind, OVERHEAD};
 use super::security::{ConnectionSecurity, starts_with_tls};
 use crate::limits::{FRAME_BYTES_MAX, REQUESTS_PER_CONNECTION};
 use crate::member::NodeId;
@@ -109,7 +109,7 @@ async fn accept_handshake<S: AsyncRead + AsyncWrite + Unpin>(
     dispatcher: &RequestDispatcher,
 ) -> Result<Option<NodeId>, FrameError> {
     let admitted = match frame::read(stream).await {
-        Ok(Some(Frame { kind: Kind::Handshake, body, .. })) => match wire::decode::<Handshake>(&body) {
+        Ok(Some(Frame { kind: FrameKind::Handshake, body, .. })) => match wire::decode::<Handshake>(&body) {
             Ok(caller) => dispatcher.admit(&caller).map(|()| caller.node),
             Err(error) => Err(error.to_string()),
         },
@@ -122,7 +122,7 @@ async fn accept_handshake<S: AsyncRead + AsyncWrite + Unpin>(
         .and_then(|from| Ok((from, wire::encode(&dispatcher.local).map_err(|error| error.to_string())?)))
     {
         Ok((from, welcome)) => {
-            frame::write(stream, &Frame::new(Kind::Welcome, 0, welcome)).await?;
+            frame::write(stream, &Frame::new(FrameKind::Welcome, 0, welcome)).await?;
             stream.flush().await?;
             Ok(Some(from))
         }
@@ -147,12 +147,12 @@ async fn read_requests<R: AsyncRead + Unpin>(
     let permits = Arc::new(Semaphore::new(REQUESTS_PER_CONNECTION));
     while let Some(request) = frame::read(&mut from).await? {
         let destination = match request.kind {
-            Kind::GroupRequest => Destination::Group(request.group),
-            Kind::ApplicationRequest => Destination::Application,
-            Kind::HelloRequest => Destination::Hello(request.group),
-            Kind::Ping => {
+            FrameKind::GroupRequest => Destination::Group(request.group),
+            FrameKind::ApplicationRequest => Destination::Application,
+            FrameKind::HelloRequest => Destination::Hello(request.group),
+            FrameKind::Ping => {
                 // The writer is gone only when this is about to end too.
-                let _ = responses.send(Frame::new(Kind::Pong, request.id, Bytes::new())).await;
+                let _ = responses.send(Frame::new(FrameKind::Pong, request.id, Bytes::new())).await;
                 continue;
             }
             _ => continue,
@@ -179,10 +179,10 @@ fn reply(id: u64, result: Result<Bytes, String>) -> Frame {
     match result {
         Ok(body) if body.len() + OVERHEAD > FRAME_BYTES_MAX => {
             let reason = format!("the response has {} bytes; the limit is {FRAME_BYTES_MAX}", body.len());
-            Frame::new(Kind::Failed, id, reason.into_bytes())
+            Frame::new(FrameKind::Failed, id, reason.into_bytes())
         }
-        Ok(body) => Frame::new(Kind::Response, id, body),
-        Err(reason) => Frame::new(Kind::Failed, id, reason.into_bytes()),
+        Ok(body) => Frame::new(FrameKind::Response, id, body),
+        Err(reason) => Frame::new(FrameKind::Failed, id, reason.into_bytes()),
     }
 }
 

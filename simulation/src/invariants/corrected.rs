@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use escapement_domain::event::{CorrectionEvent, Event};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::jitter_of;
-use escapement_domain::task::rules::{Rules, Timing};
+use escapement_domain::task::rules::{SchedulingRules, Timing};
 use escapement_domain::timestamp::Timestamp;
 
 use super::task_history::{Settlement, TaskHistories, TaskHistory};
@@ -71,7 +71,7 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
 fn is_unmodified(evidence: &Evidence, history: &TaskHistory) -> bool {
     let [only] = &history.segments[..] else { return false };
     let definition = &only.definition;
-    Rules::of(definition).timing == Timing::Recurring
+    SchedulingRules::of(definition).timing == Timing::Recurring
         && definition.max_runs.is_none()
         && definition.offline.is_none()
         && definition.end_at.is_none()

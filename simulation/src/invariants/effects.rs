@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::bulk_operation::{BulkAction, BulkEvent};
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::event::{Event, PlacementEvent, RunEvent};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::identifier::TaskId;
@@ -108,7 +108,7 @@ fn was_due_once(evidence: &Evidence, task: TaskId, at: Timestamp) -> bool {
     is_once
         && events.any(|event| match event {
             Event::TaskCreated { next, .. } | Event::TaskUpdated { next, .. } => *next == Some(at),
-            Event::TaskOccurrenceChanged { change, .. } => *change == Change::Move { to: at },
+            Event::TaskOccurrenceChanged { change, .. } => *change == OccurrenceOverride::Move { to: at },
             _ => false,
         })
 }

@@ -1,12 +1,12 @@
 //! The state equals a fold over the records, so an audit replay reproduces it.
 
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;
 
 pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     evidence.records.iter().for_each(|record| folded.evolve(record));
     let expected = evidence.last.state_hash();
     let found = folded.state_hash();

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use escapement_domain::agent::{AgentEvent, BatchSize, Hosts, Labels};
 use escapement_domain::event::{Event, RequeueCause, SkipReason};
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
@@ -201,7 +201,7 @@ impl HostModel<'_> {
         &mut self,
         hosts: &Hosts,
         id: ExecutionId,
-        binding: Option<&Binding>,
+        binding: Option<&ExecutionInputs>,
         execution: Option<ExecutionId>,
     ) {
         let host = binding.and_then(|binding| binding.host.clone()).unwrap_or_default();

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_domain::agent::IfOffline;
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::event::{Event, GiveUpCause, SkipReason};
 use escapement_domain::execution::binding::StartOptions;
 use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
@@ -153,7 +153,7 @@ impl ReasonChecker {
             }
             Event::TaskMoved { at, to, .. } => {
                 let manual = task.manual_changes.get(at);
-                ensure(manual == Some(&Change::Move { to: *to }), || {
+                ensure(manual == Some(&OccurrenceOverride::Move { to: *to }), || {
                     format!("says that {at} was moved to {to}, but the manual change was {manual:?}")
                 })
             }
@@ -239,10 +239,10 @@ impl ReasonChecker {
             SkipReason::HostUnavailable { .. } => {
                 task.definition.hosts.as_ref().is_some_and(|hosts| hosts.if_offline == IfOffline::Skip)
             }
-            SkipReason::ByHand => task.manual_changes.get(&scheduled_at) == Some(&Change::Skip),
+            SkipReason::ByHand => task.manual_changes.get(&scheduled_at) == Some(&OccurrenceOverride::Skip),
             SkipReason::Missed => {
                 let moved = matches!(occurrence, Occurrence::Moved(at) if task.manual_changes.get(&at)
-                    == Some(&Change::Move { to: scheduled_at }));
+                    == Some(&OccurrenceOverride::Move { to: scheduled_at }));
                 ensure(moved, || "is for an occurrence that was not moved to that time".into())?;
                 return if task.paused {
                     ensure(scheduled_at <= now, || "is too early".into())

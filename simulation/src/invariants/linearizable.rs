@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_service::TaskState;
 
 use super::effects::effects;
@@ -106,7 +106,7 @@ fn before(evidence: &Evidence, time: u64) -> u64 {
 /// The state history of every task.
 fn histories<'a>(logs: impl Iterator<Item = (usize, &'a Record)>) -> BTreeMap<TaskId, Vec<TaskVersionAt>> {
     let mut histories: BTreeMap<TaskId, Vec<TaskVersionAt>> = BTreeMap::new();
-    let mut replicas: BTreeMap<usize, Replica> = BTreeMap::new();
+    let mut replicas: BTreeMap<usize, ClusterState> = BTreeMap::new();
     for (cluster, record) in logs {
         let replica = replicas.entry(cluster).or_default();
         replica.evolve(record);

@@ -13,7 +13,7 @@ use escapement_domain::event::Event;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::schedule::jitter_of;
 use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::timestamp::Timestamp;
 
 use super::task_history::{Segment, Settled, Settlement, TaskHistories, TaskHistory};
@@ -128,7 +128,7 @@ impl Walk<'_> {
     fn begins(&self, place: usize, segment: &Segment, timetable: &Timetable) -> Result<(), String> {
         let is_over = Capability::Verdicts.is_in(segment.format) && self.is_exhausted(segment);
         let unsettled = |next: &Timestamp| place == 0 || (*next > self.last && !is_over);
-        let timing = Rules::of(&segment.definition).timing;
+        let timing = SchedulingRules::of(&segment.definition).timing;
         let first = timetable.first(timing, segment.stamp);
         // The first occurrence was computed from a clock reading before the record's timestamp, and a retried
         // command keeps its original issue time.

@@ -4,7 +4,7 @@
 use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::rules::Timing;
 
 use super::task_history::TaskHistories;
@@ -15,7 +15,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
     if !evidence.records.iter().any(|record| matches!(record.event, Event::Memory(..))) {
         return Vec::new();
     }
-    let mut state = Replica::default();
+    let mut state = ClusterState::default();
     let mut found = Vec::new();
     // A bulk start is accepted as a whole, so only its first job must be within the limit.
     for records in evidence.records.chunk_by(are_started_together) {
@@ -35,7 +35,7 @@ fn are_started_together(first: &Record, second: &Record) -> bool {
         && first.header.correlation_id == second.header.correlation_id
 }
 
-fn violation(state: &mut Replica, record: &Record) -> Option<String> {
+fn violation(state: &mut ClusterState, record: &Record) -> Option<String> {
     let used = state.memory_usage(Some(record.header.tenant)).total();
     let limit = state.memory_limits().tenant_bytes.filter(|_| state.memory_settings().is_enforced);
     let is_full = limit.is_some_and(|limit| used >= limit);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_domain::by_date::DateEvent;
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::event::{CorrectionEvent, Event, SkipReason};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
@@ -170,7 +170,7 @@ impl Truth {
         self.follow_work(record);
         if let Event::TaskOccurrenceChanged { at, change, .. } = record.event {
             self.moved.remove(&at);
-            self.moved.extend(matches!(change, Change::Move { .. }).then_some(at));
+            self.moved.extend(matches!(change, OccurrenceOverride::Move { .. }).then_some(at));
         }
         match record.event {
             Event::TaskCreated { ref rules, next, .. } | Event::TaskUpdated { ref rules, next, .. } => {
@@ -252,7 +252,7 @@ impl Truth {
                 ..
             } => drop(self.executions.insert(execution, scheduled_at)),
             Event::TaskMoved { next, .. } => self.next = next,
-            Event::TaskOccurrenceChanged { at, change: Change::Skip, .. }
+            Event::TaskOccurrenceChanged { at, change: OccurrenceOverride::Skip, .. }
                 if self.next.is_none_or(|next| at < next) =>
             {
                 self.due.insert(at, true);

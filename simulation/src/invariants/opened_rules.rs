@@ -9,7 +9,7 @@ use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::{Definition, Delivery};
-use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::task::rules::{Requirement, SchedulingRules};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::workflow::{Step, StepWork};
@@ -17,12 +17,12 @@ use escapement_domain::workflow::{Step, StepWork};
 /// Every version of every task.
 #[derive(Default)]
 pub(super) struct OpenedRules {
-    versions: BTreeMap<TaskId, BTreeMap<u32, (Arc<Rules>, Sealed)>>,
+    versions: BTreeMap<TaskId, BTreeMap<u32, (Arc<SchedulingRules>, Sealed)>>,
 }
 
 impl OpenedRules {
     /// Reads the next event. Returns the rules of the execution that it opens, if it opens one.
-    pub(super) fn follow(&mut self, event: &Event) -> Option<Arc<Rules>> {
+    pub(super) fn follow(&mut self, event: &Event) -> Option<Arc<SchedulingRules>> {
         match event {
             Event::TaskCreated { task, rules, definition, .. } => self.add(*task, 1, rules, definition),
             Event::TaskUpdated { task, version, rules, definition, .. } => {
@@ -37,7 +37,10 @@ impl OpenedRules {
             // A lent occurrence has the rules under which it was lent, and is never repeated.
             Event::TaskScheduled { task, task_version, .. } if event.lent().is_some() => {
                 let (rules, _) = self.versions.get(task)?.get(task_version)?;
-                return Some(Arc::new(Rules { delivery: Delivery::AtMostOnce, ..Rules::clone(rules) }));
+                return Some(Arc::new(SchedulingRules {
+                    delivery: Delivery::AtMostOnce,
+                    ..SchedulingRules::clone(rules)
+                }));
             }
             Event::TaskScheduled { task, task_version, .. }
             | Event::TaskReopened { task, task_version, .. } => {
@@ -56,22 +59,24 @@ impl OpenedRules {
         self.versions.get(&task)?.get(&version)?.1.open_definition().ok()
     }
 
-    fn add(&mut self, task: TaskId, version: u32, rules: &Rules, definition: &Sealed) {
+    fn add(&mut self, task: TaskId, version: u32, rules: &SchedulingRules, definition: &Sealed) {
         self.versions.entry(task).or_default().insert(version, (Arc::new(rules.clone()), definition.clone()));
     }
 }
 
 /// A step has its own claims, and the workflow's retry policy unless it has one.
-fn of_step(workflow: &Definition, step: &Step) -> Rules {
+fn of_step(workflow: &Definition, step: &Step) -> SchedulingRules {
     match &step.work {
-        StepWork::Approval(approval) => Rules {
+        StepWork::Approval(approval) => SchedulingRules {
             requirement: Requirement::Approval { since: Since },
             execution_timeout: approval.expires,
             claims: None,
-            ..Rules::of(workflow)
+            ..SchedulingRules::of(workflow)
         },
-        StepWork::Call(..) => Rules { execution_timeout: None, claims: None, ..Rules::of(workflow) },
-        StepWork::Action(action) => Rules::of(&Definition {
+        StepWork::Call(..) => {
+            SchedulingRules { execution_timeout: None, claims: None, ..SchedulingRules::of(workflow) }
+        }
+        StepWork::Action(action) => SchedulingRules::of(&Definition {
             retry: step.retry.unwrap_or(workflow.retry),
             max_losses: if step.retry.is_some() { step.max_losses } else { workflow.max_losses },
             delivery: step.options.delivery.unwrap_or(workflow.delivery),

@@ -10,7 +10,7 @@ use escapement_domain::execution::failure::FailureClass;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::lease::LeaseEvent;
 use escapement_domain::task::definition::{Delivery, Retry};
-use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::task::rules::{Requirement, SchedulingRules};
 use escapement_domain::timestamp::Timestamp;
 
 use super::opened_rules::OpenedRules;
@@ -19,7 +19,7 @@ use crate::evidence::Evidence;
 
 /// An execution's retry state, derived from the records.
 struct RetryState {
-    rules: Arc<Rules>,
+    rules: Arc<SchedulingRules>,
     /// Attempts granted in total.
     attempts: u32,
     /// Attempts that failed since it was last opened.
@@ -72,7 +72,7 @@ impl RetryModel {
         }
     }
 
-    fn open(&mut self, execution: ExecutionId, rules: Option<Arc<Rules>>, attempts: u32) {
+    fn open(&mut self, execution: ExecutionId, rules: Option<Arc<SchedulingRules>>, attempts: u32) {
         if let Some(rules) = rules {
             self.open.insert(execution, RetryState { rules, attempts, failures: 0, until: None });
         }

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::{LoanEvent, LoanFact};
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{TaskId, TenantId};
@@ -296,7 +296,7 @@ fn apply_record(history: &mut TaskHistory, record: &Record, at: u64, format: u8)
         Event::TaskSkipped { occurrence: Occurrence::Moved(instant), .. } => {
             history.moved.remove(instant);
         }
-        Event::TaskOccurrenceChanged { at: instant, change: Change::Move { to }, .. } => {
+        Event::TaskOccurrenceChanged { at: instant, change: OccurrenceOverride::Move { to }, .. } => {
             history.moved.insert(*instant, *to);
         }
         Event::TaskOccurrenceChanged { at: instant, .. } => drop(history.moved.remove(instant)),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_domain::capability::Capability;
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::event::{Event, RequeueCause};
 use escapement_domain::execution::binding::StartOptions;
 use escapement_domain::execution::state::{CancelCause, Occurrence};
@@ -15,7 +15,7 @@ use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
 use escapement_domain::task::definition::{Definition, Overlap};
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::timestamp::Timestamp;
 
 use super::independent::has_independent_hosts;
@@ -122,7 +122,7 @@ impl OpenExecution {
 #[derive(Clone, Debug)]
 pub(super) struct TaskModel {
     pub(super) definition: Definition,
-    pub(super) rules: Rules,
+    pub(super) rules: SchedulingRules,
     pub(super) created_at: Timestamp,
     pub(super) paused: bool,
     paused_until: Option<Timestamp>,
@@ -133,7 +133,7 @@ pub(super) struct TaskModel {
     /// How often it fired, excluding manual starts and backfills.
     pub(super) runs: u32,
     /// Manual changes to its occurrences, by scheduled time.
-    pub(super) manual_changes: BTreeMap<Timestamp, Change>,
+    pub(super) manual_changes: BTreeMap<Timestamp, OccurrenceOverride>,
     /// Moved occurrences that have already run.
     ran: BTreeSet<Timestamp>,
     pub(super) open: BTreeMap<ExecutionId, OpenExecution>,
@@ -159,7 +159,8 @@ impl TaskModel {
     /// occurrence cannot run again.
     fn drop_moves_if_exhausted(&mut self) {
         if self.is_exhausted() {
-            self.manual_changes.retain(|at, change| matches!(change, Change::Skip) || self.ran.contains(at));
+            self.manual_changes
+                .retain(|at, change| matches!(change, OccurrenceOverride::Skip) || self.ran.contains(at));
         }
     }
 }
@@ -226,7 +227,7 @@ impl TaskModels {
         match &record.event {
             Event::TaskCreated { definition, paused, created_at, .. } => {
                 let Ok(definition) = definition.open_definition() else { return };
-                let rules = Rules::of(&definition);
+                let rules = SchedulingRules::of(&definition);
                 let runs = 0;
                 let manual_changes = BTreeMap::new();
                 let open = BTreeMap::new();
@@ -277,7 +278,7 @@ impl TaskModel {
         match event {
             Event::TaskUpdated { definition, .. } => {
                 if let Ok(definition) = definition.open_definition() {
-                    self.rules = Rules::of(&definition);
+                    self.rules = SchedulingRules::of(&definition);
                     self.definition = definition;
                 }
                 self.drop_moves_if_exhausted();
@@ -292,7 +293,7 @@ impl TaskModel {
                 self.is_held = false;
             }
             _ if matches!(event.start_event(), Some(StartEvent::Held(_))) => self.is_held = true,
-            Event::TaskOccurrenceChanged { at, change: Change::Restore, .. } => {
+            Event::TaskOccurrenceChanged { at, change: OccurrenceOverride::Restore, .. } => {
                 self.manual_changes.remove(at);
             }
             Event::TaskOccurrenceChanged { at, change, .. } => {

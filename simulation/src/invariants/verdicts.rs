@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::ledger::{Cause, Day, Entry, Ledger, NoRows, Outcome, TaskDays, Verdict};
+use escapement_domain::ledger::{Cause, Day, Entry, EntryOutcome, Ledger, NoRows, TaskDays, Verdict};
 use escapement_domain::timestamp::Timestamp;
 
 use super::occurrences::{Truth, Truths, WorkAhead};
@@ -37,7 +37,7 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
 
 /// An overlap has the cause `NoHost` if the work ahead was stuck, and not if that was under way.
 fn has_right_cause(truth: &Truth, entry: &Entry) -> bool {
-    let Outcome::NotRun(cause) = entry.outcome else { return true };
+    let EntryOutcome::NotRun(cause) = entry.outcome else { return true };
     match truth.overlaps.get(&entry.at) {
         _ if truth.is_uncountable => true,
         Some(WorkAhead::Stuck) => cause == Cause::NoHost,

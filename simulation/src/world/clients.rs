@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use escapement_documents::tasks::ValidatedTask;
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
 use escapement_domain::record::{Hash, Record};
@@ -228,9 +228,9 @@ impl World {
         let changed = held.activity.overrides.keys().next().copied().filter(|_| rng.per_mille(300));
         let at = changed.or(held.next)?;
         let change = match rng.below(8) {
-            0 | 1 => Change::Skip,
-            2 => Change::Restore,
-            _ => Change::Move { to: now.plus(Span(rng.between(200, 20_000))) },
+            0 | 1 => OccurrenceOverride::Skip,
+            2 => OccurrenceOverride::Restore,
+            _ => OccurrenceOverride::Move { to: now.plus(Span(rng.between(200, 20_000))) },
         };
         Some(ClientRequest::ChangeOccurrence(task, at, change))
     }

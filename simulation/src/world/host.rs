@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Executors, Leadership, Observer, Storage, UnlimitedDisk};
 use escapement_actors::projection::{Projections, invalidate_output_index};
@@ -120,7 +120,7 @@ pub(super) struct ProcessState {
 /// The parts of a node that the simulation inspects.
 #[derive(Clone)]
 pub(super) struct NodeHandles {
-    pub(super) machine: Arc<Machine>,
+    pub(super) machine: Arc<LocalReplica>,
     pub(super) projections: Projections,
 }
 
@@ -244,7 +244,7 @@ impl Host {
     pub(super) fn start(&mut self, world: &Rc<World>) {
         let (inbox, calls) = mpsc::unbounded_channel();
         let inside = Rc::<RefCell<ProcessState>>::default();
-        let machine = Arc::<Machine>::default();
+        let machine = Arc::<LocalReplica>::default();
         world.listen_to(self.id, &machine);
         world.target.set_dying(self.id, false);
         let start = StartInputs {
@@ -283,7 +283,7 @@ impl Host {
 /// The inputs of a node's process.
 struct StartInputs {
     world: Rc<World>,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     id: NodeId,
     local: Local,
     log: MemoryDisk,

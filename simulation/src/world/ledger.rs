@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use escapement_actors::machine::Applied;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::record::{Hash, Record};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    state: Replica,
+    state: ClusterState,
     records: Vec<Record>,
     /// For each entry with records: when it was first seen, and a digest of its records.
     entries: BTreeMap<u64, (u64, Hash)>,
@@ -21,7 +21,7 @@ pub(super) struct Ledger {
 
 impl Ledger {
     /// The state that the records fold to.
-    pub(super) fn state(&self) -> &Replica {
+    pub(super) fn state(&self) -> &ClusterState {
         &self.state
     }
 
@@ -64,7 +64,7 @@ impl Ledger {
     }
 
     /// The records, when each entry was first seen, and the state.
-    pub(super) fn close(self) -> (Vec<Record>, BTreeMap<u64, u64>, Replica) {
+    pub(super) fn close(self) -> (Vec<Record>, BTreeMap<u64, u64>, ClusterState) {
         let committed = self.entries.into_iter().map(|(index, (at, _))| (index, at)).collect();
         (self.records, committed, self.state)
     }

@@ -48,7 +48,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_domain::codec::VERSION;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{ExecutionId, NodeId};
@@ -373,7 +373,7 @@ impl World {
     }
 
     /// Records everything that a node applies, from its first entry on.
-    fn listen_to(self: &Rc<Self>, id: NodeId, machine: &Arc<Machine>) {
+    fn listen_to(self: &Rc<Self>, id: NodeId, machine: &Arc<LocalReplica>) {
         let ((), mut applied) = machine.subscribe(|_, _| ());
         let world = self.clone();
         tokio::task::spawn_local(async move {
@@ -493,7 +493,7 @@ mod tests {
             let settings = Profile::Calm.settings_for(None);
             let world = World::new(SimRng::new(1), settings, Planted::NOTHING, false);
             world.pause(3_000).await;
-            let machines: BTreeMap<NodeId, Weak<Machine>> = {
+            let machines: BTreeMap<NodeId, Weak<LocalReplica>> = {
                 let hosts = world.hosts.borrow();
                 let ready = hosts.values().filter_map(|host| Some((host.id, host.ready()?)));
                 ready.map(|(id, ready)| (id, Arc::downgrade(&ready.machine))).collect()

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::persistence::Failure;
 use escapement_actors::ports::{Storage, Tree};
 use escapement_actors::projection::{ExecutionQuery, Projections, RollupCollector, dump};
@@ -16,7 +16,7 @@ use escapement_domain::event::Event;
 use escapement_domain::execution::state::{Execution, Occurrence, Stage};
 use escapement_domain::identifier::{NodeId, TaskId, TenantId};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::schedule::jitter_of;
 use escapement_domain::task::state::{PauseTerms, Phase, Task};
 use escapement_domain::timestamp::Timestamp;
@@ -110,7 +110,7 @@ fn was_just_returned(records: &[Record], id: TaskId, now: Timestamp) -> bool {
 }
 
 /// An upper bound on the time that the steps of a task's backfills still take, in ms.
-fn backfill_ms(state: &Replica, task: &Task) -> u64 {
+fn backfill_ms(state: &ClusterState, task: &Task) -> u64 {
     let runs = state.backfills_of(task.id).map(|(_, one)| one.left.len() as u64 + u64::from(one.concurrency));
     let steps =
         state.chains().graph().members(task.tenant, task.id).into_iter().filter(|step| *step != task.id);
@@ -119,10 +119,10 @@ fn backfill_ms(state: &Replica, task: &Task) -> u64 {
 }
 
 /// A node that starts from a snapshot counts its accounts afresh, and must decide as the others do.
-fn miscounted_account(state: &Replica) -> Option<String> {
+fn miscounted_account(state: &ClusterState) -> Option<String> {
     let mut bytes = Vec::new();
     state.freeze().write_to(&mut bytes).ok()?;
-    let restored = match Replica::restore(&mut bytes.as_slice()) {
+    let restored = match ClusterState::restore(&mut bytes.as_slice()) {
         Ok(restored) => restored,
         Err(error) => return Some(error.to_string()),
     };
@@ -460,15 +460,15 @@ impl World {
     }
 
     /// A state that knows only the cluster's format, which decides what an index entry may contain.
-    fn machine_with_format(&self) -> Arc<Machine> {
-        let mut state = Replica::default();
+    fn machine_with_format(&self) -> Arc<LocalReplica> {
+        let mut state = ClusterState::default();
         for record in self.ledger.borrow().records() {
             if matches!(record.event, Event::FormatAdopted(..)) {
                 state.evolve(record);
             }
         }
 
-        let machine = Machine::default();
+        let machine = LocalReplica::default();
         machine.replace(0, state);
         Arc::new(machine)
     }

@@ -18,7 +18,7 @@ use escapement_domain::event::Event;
 use escapement_domain::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::json;
@@ -125,7 +125,8 @@ impl History {
         let created_at = self.end.minus(LENGTH);
         let timetable = Timetable::compile(&definition, task, created_at, Vec::new());
         let next = timetable.map_err(|error| error.to_string())?.next_after(now);
-        let (rules, definition) = (Box::new(Rules::of(&definition)), Sealed::definition(&definition));
+        let (rules, definition) =
+            (Box::new(SchedulingRules::of(&definition)), Sealed::definition(&definition));
         self.submit(if now == created_at {
             Request::CreateTasks(vec![NewTask { task, rules, definition, created_at, next, paused: false }])
         } else {

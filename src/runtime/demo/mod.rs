@@ -11,7 +11,7 @@ use escapement_actors::concurrency;
 use escapement_actors::ports::ArtifactStore;
 use escapement_cli::tasks::demo::{UNSTARTED_FILE, fill};
 use escapement_domain::codec;
-use escapement_node::prelude::Prelude;
+use escapement_node::prelude::SimulatedPast;
 use futures::FutureExt as _;
 
 use self::attempts::Scripts;
@@ -37,10 +37,10 @@ impl Demo {
         config: &Config,
         data: &Path,
         artifacts: Arc<dyn ArtifactStore>,
-    ) -> Option<Prelude> {
+    ) -> Option<SimulatedPast> {
         let (rules, work) = (config.execution.programs.clone(), data.join("work"));
         let unstarted = data.join(UNSTARTED_FILE);
-        let prelude: Prelude = Box::new(move |outputs| {
+        let prelude: SimulatedPast = Box::new(move |outputs| {
             async move {
                 tracing::info!("making a week of history for the demo");
                 let made = async { history::make(Scripts::new(rules, work, artifacts, outputs)?).await };

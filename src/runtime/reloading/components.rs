@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use escapement_actors::dispatcher::Dispatcher;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_agent::HostSettings;
 use escapement_http::ServerControl;
 use escapement_security::{DataKeys, Keys, Vault};
@@ -28,7 +28,7 @@ const HTTP_CLIENT: [&str; 4] =
 pub(super) struct Components {
     pub(super) node_config: NodeConfig,
     pub(super) service: Service,
-    pub(super) machine: Arc<Machine>,
+    pub(super) machine: Arc<LocalReplica>,
     pub(super) dispatcher: Dispatcher,
     pub(super) data_keys: Option<DataKeys>,
     pub(super) sender: Sender,

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::AgentId;
 use crate::codec::Since;
 use crate::identifier::TaskId;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::timestamp::{Span, Timestamp};
 
 /// How far a host's clock may differ from the cluster's. Beyond that, nothing is lent and no outcome is settled early.
@@ -38,7 +38,7 @@ pub struct Loan {
     /// The task's revision when it was lent.
     pub revision: u64,
     /// The rules of the lent definition.
-    pub rules: Arc<Rules>,
+    pub rules: Arc<SchedulingRules>,
     /// Its end.
     pub until: Timestamp,
     /// The first occurrence after its end.

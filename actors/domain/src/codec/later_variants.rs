@@ -37,7 +37,7 @@ later_variants! {
     crate::response::Rejection => 56,
     crate::response::Accepted => 16,
     crate::event::SkipReason => 19,
-    crate::incident::Kind => 13,
+    crate::incident::IncidentKind => 13,
     crate::incident::IncidentEvent => 17,
     crate::task::rules::Requirement => 8,
 }

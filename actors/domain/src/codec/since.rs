@@ -13,21 +13,21 @@ thread_local! {
 }
 
 /// The return value of the closure passed to [`with_version`].
-pub(super) trait Outcome {
+pub(super) trait CodecOutput {
     /// The return value of [`with_version`].
     type Output;
     fn into_output(self, missing: Option<u8>) -> Self::Output;
 }
 
 /// Encoding returns the required version if the current one was too old.
-impl Outcome for () {
+impl CodecOutput for () {
     type Output = Option<u8>;
     fn into_output(self, missing: Option<u8>) -> Option<u8> {
         missing
     }
 }
 
-impl<T, E> Outcome for Result<T, E> {
+impl<T, E> CodecOutput for Result<T, E> {
     type Output = Self;
     fn into_output(self, _: Option<u8>) -> Self {
         self
@@ -35,7 +35,7 @@ impl<T, E> Outcome for Result<T, E> {
 }
 
 /// Writes or reads one value in a version.
-pub(super) fn with_version<O: Outcome>(version: u8, work: impl FnOnce() -> O) -> O::Output {
+pub(super) fn with_version<O: CodecOutput>(version: u8, work: impl FnOnce() -> O) -> O::Output {
     let before = CURRENT.replace((version, None));
     let outcome = work();
     let (_, missing) = CURRENT.replace(before);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::NewTask;
 use crate::codec::Since;
 use crate::identifier::TaskId;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 
@@ -16,7 +16,7 @@ use crate::timestamp::Timestamp;
 pub struct TaskChanges {
     /// Each with the JSON Pointer that identifies it in a rejection.
     pub items: Vec<(Arc<str>, TaskChange)>,
-    /// The [revision count](crate::replica::Replica::revisions) at which the names of the new tasks were
+    /// The [revision count](crate::replica::ClusterState::revisions) at which the names of the new tasks were
     /// checked to be free.
     pub seen: u64,
     /// The format version that added this variant.
@@ -35,7 +35,7 @@ pub enum TaskChange {
         /// The expected version.
         version: u32,
         /// The new rules.
-        rules: Box<Rules>,
+        rules: Box<SchedulingRules>,
         /// The new definition.
         #[serde(serialize_with = "Sealed::serialize_definition")]
         definition: Sealed,

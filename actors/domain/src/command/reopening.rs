@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::Since;
 use crate::event::SkipReason;
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::{Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::task::sealed::Sealed;
@@ -38,7 +38,7 @@ pub struct Reopening {
     pub run: Option<Box<RecalledRun>>,
     /// Its parameters.
     #[serde(with = "Since::<19>")]
-    pub binding: Option<Arc<Binding>>,
+    pub binding: Option<Arc<ExecutionInputs>>,
     /// What its steps had achieved, if it ran as a workflow.
     #[serde(with = "Since::<19>")]
     pub workflow: Option<Box<RecalledWorkflow>>,

@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 use crate::bulk_operation::BulkEvent;
 use crate::codec::Since;
 use crate::command;
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::{CancelCause, Holder, Occurrence, Status};
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
 use crate::lease::LeaseEvent;
 use crate::memory::MemoryEvent;
 use crate::replica::pool_members::Members;
 use crate::start::StartEvent;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::task::state::PauseTerms;
 use crate::test_exemption::ExemptionChange;
@@ -46,7 +46,7 @@ pub enum Event {
         /// Who created it.
         owner: Arc<str>,
         /// The rules derived from its definition.
-        rules: Box<Rules>,
+        rules: Box<SchedulingRules>,
         /// Its definition.
         #[serde(serialize_with = "Sealed::serialize_definition")]
         definition: Sealed,
@@ -66,7 +66,7 @@ pub enum Event {
         /// Its version now.
         version: u32,
         /// The rules derived from its definition.
-        rules: Box<Rules>,
+        rules: Box<SchedulingRules>,
         /// Its definition.
         #[serde(serialize_with = "Sealed::serialize_definition")]
         definition: Sealed,
@@ -119,7 +119,7 @@ pub enum Event {
         held: bool,
         /// Its parameters, or its place in a workflow.
         #[serde(with = "Since::<19>")]
-        binding: Option<Arc<Binding>>,
+        binding: Option<Arc<ExecutionInputs>>,
         /// Counts the runs of its task, from 1. It is set when the event is recorded, and is 0 for a step.
         #[serde(with = "Since::<23>")]
         number: u64,
@@ -144,7 +144,7 @@ pub enum Event {
         reason: SkipReason,
         /// Its parameters, or its place in a workflow.
         #[serde(with = "Since::<19>")]
-        binding: Option<Arc<Binding>>,
+        binding: Option<Arc<ExecutionInputs>>,
     },
     /// Occurrences could not be fired in time, and the misfire policy does not run them.
     TaskMissed {
@@ -303,7 +303,7 @@ pub enum Event {
         cause: Option<Sealed>,
         /// Its parameters, or its place in a workflow.
         #[serde(with = "Since::<19>")]
-        binding: Option<Arc<Binding>>,
+        binding: Option<Arc<ExecutionInputs>>,
     },
     /// A worker joined.
     WorkerJoined {
@@ -413,7 +413,7 @@ pub enum Event {
         /// The occurrence's instant.
         at: Timestamp,
         /// The change to the occurrence.
-        change: command::Change,
+        change: command::OccurrenceOverride,
     },
     /// The original instant of a moved occurrence has passed.
     TaskMoved {
@@ -626,7 +626,7 @@ pub enum Event {
         /// The task's version.
         version: u32,
         /// The job's values, with the defaults of new parameters.
-        binding: Option<Arc<Binding>>,
+        binding: Option<Arc<ExecutionInputs>>,
         /// The format version that added this variant.
         since: Since<25>,
     },

@@ -20,7 +20,7 @@ use crate::workflow::abbreviated_item;
 
 /// What distinguishes an execution from others of its task. All of its attempts and retries use the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Binding {
+pub struct ExecutionInputs {
     /// The values of its task's parameters as a JSON object. A step uses those of its run.
     pub parameters: Option<Sealed>,
     /// The name of its step, in a workflow.
@@ -64,7 +64,7 @@ pub struct Binding {
     pub kind: RunKind,
 }
 
-/// How an execution was started, and the other values of a [`Binding`] that few executions have.
+/// How an execution was started, and the other values of a [`ExecutionInputs`] that few executions have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartOptions {
     /// The key of a job.
@@ -155,7 +155,7 @@ sparse! {
 impl StartOptions {
     /// The options of a binding, or the defaults.
     #[must_use]
-    pub fn of(binding: Option<&Binding>) -> &Self {
+    pub fn of(binding: Option<&ExecutionInputs>) -> &Self {
         match binding {
             Some(binding) => &binding.options,
             None => Self::NONE,
@@ -172,7 +172,7 @@ pub struct Caller {
     pub step: ExecutionId,
 }
 
-impl Binding {
+impl ExecutionInputs {
     fn large_item(&self) -> Option<&str> {
         self.matrix.as_ref().filter(|item| item.size() > SMALL_VALUE_BYTES_MAX)?.text()
     }

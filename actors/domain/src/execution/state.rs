@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::binding::{Binding, Caller, StartOptions};
+use super::binding::{Caller, ExecutionInputs, StartOptions};
 use crate::agent::loan::Lent;
 use crate::agent::{AgentId, agent_id};
 use crate::codec::Since;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
 use crate::planted::Bug;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::timestamp::{Span, Timestamp};
 
@@ -187,7 +187,7 @@ pub struct Execution {
     /// Its correlation ID.
     pub correlation_id: Arc<str>,
     /// The rules derived from its definition.
-    pub rules: Arc<Rules>,
+    pub rules: Arc<SchedulingRules>,
     /// Its definition.
     #[serde(serialize_with = "Sealed::serialize_definition")]
     pub definition: Sealed,
@@ -215,7 +215,7 @@ pub struct Execution {
     pub losses: u32,
     /// Its parameters, or its place in a workflow.
     #[serde(with = "Since::<19>")]
-    pub binding: Option<Arc<Binding>>,
+    pub binding: Option<Arc<ExecutionInputs>>,
 }
 
 impl Execution {
@@ -283,7 +283,7 @@ impl Execution {
         StartOptions::of(self.binding.as_deref())
     }
 
-    pub(crate) fn binding_mut(&mut self) -> &mut Binding {
+    pub(crate) fn binding_mut(&mut self) -> &mut ExecutionInputs {
         Arc::make_mut(self.binding.get_or_insert_default())
     }
 

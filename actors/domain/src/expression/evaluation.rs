@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use super::value::{Kind, preview};
+use super::value::{ValueType, preview};
 use super::{Expression, Node, Operator, Segment, Written, names};
 use crate::json::{Alteration, Json, Number};
 use crate::limits::COMPARED_BYTES_MAX;
@@ -169,7 +169,7 @@ impl<'a> Scope<'a> {
         match self.find(parent)? {
             Json::Object(fields) => Ok(fields.contains_key(name)),
             // An error in CEL. But a step without a result, and an event without a payload, have `null`.
-            value if Kind::of(value) == Kind::Null => Ok(false),
+            value if ValueType::of(value) == ValueType::Null => Ok(false),
             value => Err(unreadable(path, parent.len(), value)),
         }
     }
@@ -269,7 +269,7 @@ fn relate(operator: Operator, left: &Operand<'_>, right: &Operand<'_>) -> Result
     let first = left.json()?;
     let second = right.json()?;
 
-    let is_accepted = operator.accepts(Kind::of(first), Kind::of(second));
+    let is_accepted = operator.accepts(ValueType::of(first), ValueType::of(second));
     is_accepted.then(|| apply(operator, first, second)).flatten().ok_or_else(|| {
         let is_overflow = is_accepted && operator != Operator::In;
         format!(
@@ -315,10 +315,10 @@ fn is_element(wanted: &Json, elements: &[Json]) -> Option<bool> {
         _ => elements.contains(wanted),
     };
 
-    let wanted_kind = Kind::of(wanted);
-    if is_found || wanted_kind == Kind::Null {
+    let wanted_kind = ValueType::of(wanted);
+    if is_found || wanted_kind == ValueType::Null {
         return Some(is_found);
     }
-    let mut kinds = elements.iter().map(Kind::of).filter(|kind| *kind != Kind::Null).peekable();
+    let mut kinds = elements.iter().map(ValueType::of).filter(|kind| *kind != ValueType::Null).peekable();
     (kinds.peek().is_none() || kinds.any(|kind| kind == wanted_kind)).then_some(false)
 }

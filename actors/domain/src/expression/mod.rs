@@ -17,7 +17,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use self::parser::ExpressionError;
-use self::value::Kind;
+use self::value::ValueType;
 use crate::footprint::footprint;
 use crate::json::{Json, quoted};
 
@@ -246,17 +246,21 @@ impl Operator {
     }
 
     /// The type rules, for the parser and for evaluation. They are stricter than CEL's, where `1 == '1'` is false.
-    fn accepts(self, left: Kind, right: Kind) -> bool {
+    fn accepts(self, left: ValueType, right: ValueType) -> bool {
         match self {
-            Self::And | Self::Or => left == Kind::Boolean && right == Kind::Boolean,
-            Self::Equal | Self::NotEqual => left == right || left == Kind::Null || right == Kind::Null,
+            Self::And | Self::Or => left == ValueType::Boolean && right == ValueType::Boolean,
+            Self::Equal | Self::NotEqual => {
+                left == right || left == ValueType::Null || right == ValueType::Null
+            }
             Self::Less | Self::LessOrEqual | Self::Greater | Self::GreaterOrEqual => {
-                left == right && matches!(left, Kind::Number | Kind::Text)
+                left == right && matches!(left, ValueType::Number | ValueType::Text)
             }
             // Searching for a list or an object would read it once for each element.
-            Self::In if right == Kind::List => !matches!(left, Kind::List | Kind::Object),
-            Self::In => left == Kind::Text && right == Kind::Object,
-            Self::StartsWith | Self::EndsWith | Self::Contains => left == Kind::Text && right == Kind::Text,
+            Self::In if right == ValueType::List => !matches!(left, ValueType::List | ValueType::Object),
+            Self::In => left == ValueType::Text && right == ValueType::Object,
+            Self::StartsWith | Self::EndsWith | Self::Contains => {
+                left == ValueType::Text && right == ValueType::Text
+            }
         }
     }
 

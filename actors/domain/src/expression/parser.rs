@@ -11,7 +11,7 @@
 //!
 //! Invariant: every accepted text is valid CEL with the same precedence, if its numbers fit into 64 bits.
 
-use super::value::{Kind, shortened};
+use super::value::{ValueType, shortened};
 use super::{
     EXPRESSION_BYTES_MAX, EXPRESSION_DEPTH_MAX, EXPRESSION_PATHS_MAX, Expression, Node, Operator, Segment,
     Written, is_identifier, is_word_character,
@@ -89,9 +89,9 @@ impl Expression {
         if !parser.rest().is_empty() {
             return Err(parser.unexpected("an operator such as `==` or `&&`"));
         }
-        if let Some(kind) = kind.filter(|kind| *kind != Kind::Boolean) {
+        if let Some(kind) = kind.filter(|kind| *kind != ValueType::Boolean) {
             let advice = match parser.nodes[..] {
-                [Node::Literal(_)] if kind == Kind::Text => "leave out the quotes around it",
+                [Node::Literal(_)] if kind == ValueType::Text => "leave out the quotes around it",
                 _ => "compare it with `==`",
             };
             let detail = format!("expected a condition, but this is {}; {advice}", kind.name());
@@ -172,7 +172,7 @@ impl<'a> Parser<'a> {
 
     /// Parses the operators from this index of [`LEVELS`] on. Like the other rules, it returns the type of the
     /// subtree if that is known.
-    fn binary(&mut self, level: usize) -> Parsed<Option<Kind>> {
+    fn binary(&mut self, level: usize) -> Parsed<Option<ValueType>> {
         let Some(operators) = LEVELS.get(level) else { return self.unary() };
         let mut left = self.binary(level + 1)?;
         loop {
@@ -188,17 +188,18 @@ impl<'a> Parser<'a> {
     fn push_operator(
         &mut self,
         operator: Operator,
-        left: Option<Kind>,
-        right: Option<Kind>,
+        left: Option<ValueType>,
+        right: Option<ValueType>,
         at: usize,
-    ) -> Parsed<Option<Kind>> {
-        let can_fit = Kind::ALL.iter().any(|one| {
-            Kind::ALL.iter().any(|other| operator.accepts(left.unwrap_or(*one), right.unwrap_or(*other)))
+    ) -> Parsed<Option<ValueType>> {
+        let can_fit = ValueType::ALL.iter().any(|one| {
+            ValueType::ALL.iter().any(|other| operator.accepts(left.unwrap_or(*one), right.unwrap_or(*other)))
         });
         if !can_fit {
-            let known = Vec::from_iter([left, right].into_iter().flatten().map(Kind::name)).join(" and ");
+            let known =
+                Vec::from_iter([left, right].into_iter().flatten().map(ValueType::name)).join(" and ");
             let advice = match operator {
-                Operator::In if right == Some(Kind::Text) => "; for a part of a string, use `contains`",
+                Operator::In if right == Some(ValueType::Text) => "; for a part of a string, use `contains`",
                 Operator::And | Operator::Or => "; write each comparison in full, or use `in [a, b]`",
                 _ => "",
             };
@@ -208,11 +209,11 @@ impl<'a> Parser<'a> {
         }
 
         self.nodes.push(Node::Binary(operator));
-        Ok(Some(Kind::Boolean))
+        Ok(Some(ValueType::Boolean))
     }
 
     /// Every recursion of the grammar passes through here.
-    fn unary(&mut self) -> Parsed<Option<Kind>> {
+    fn unary(&mut self) -> Parsed<Option<ValueType>> {
         let at = self.at;
         if self.depth > EXPRESSION_DEPTH_MAX {
             let detail = format!("an expression may be nested at most {EXPRESSION_DEPTH_MAX} deep");
@@ -225,16 +226,16 @@ impl<'a> Parser<'a> {
         kind
     }
 
-    fn negation(&mut self, at: usize) -> Parsed<Option<Kind>> {
-        if let Some(kind) = self.unary()?.filter(|kind| *kind != Kind::Boolean) {
+    fn negation(&mut self, at: usize) -> Parsed<Option<ValueType>> {
+        if let Some(kind) = self.unary()?.filter(|kind| *kind != ValueType::Boolean) {
             let kind = kind.name();
             return Err(self.error(at, &format!("`!` needs a boolean, but has {kind}; write `!(a == b)`")));
         }
         self.nodes.push(Node::Not);
-        Ok(Some(Kind::Boolean))
+        Ok(Some(ValueType::Boolean))
     }
 
-    fn calls(&mut self) -> Parsed<Option<Kind>> {
+    fn calls(&mut self) -> Parsed<Option<ValueType>> {
         let mut kind = self.primary()?;
         while self.accept(".") {
             let at = self.at;
@@ -270,7 +271,7 @@ impl<'a> Parser<'a> {
         !name.is_empty() && self.rest()[name.len()..].trim_start().starts_with('(')
     }
 
-    fn primary(&mut self) -> Parsed<Option<Kind>> {
+    fn primary(&mut self) -> Parsed<Option<ValueType>> {
         if self.accept("(") {
             let kind = self.binary(0)?;
             self.expect(")")?;
@@ -281,7 +282,7 @@ impl<'a> Parser<'a> {
         }
         if let Some(literal) = self.literal()? {
             self.nodes.push(Node::Literal(literal.to_string()));
-            return Ok(Some(Kind::of(&literal)));
+            return Ok(Some(ValueType::of(&literal)));
         }
 
         let path = self.path()?;
@@ -290,7 +291,7 @@ impl<'a> Parser<'a> {
         Ok(kind)
     }
 
-    fn has(&mut self) -> Parsed<Option<Kind>> {
+    fn has(&mut self) -> Parsed<Option<ValueType>> {
         self.expect("(")?;
         let at = self.at;
         let path = self.path()?;
@@ -301,7 +302,7 @@ impl<'a> Parser<'a> {
 
         self.expect(")")?;
         self.nodes.push(Node::Has(path));
-        Ok(Some(Kind::Boolean))
+        Ok(Some(ValueType::Boolean))
     }
 
     fn path(&mut self) -> Parsed<Vec<Segment>> {
@@ -381,7 +382,7 @@ impl<'a> Parser<'a> {
 }
 
 /// The type of a path that has the same one in every task.
-fn known_kind(path: &[Segment]) -> Option<Kind> {
+fn known_kind(path: &[Segment]) -> Option<ValueType> {
     let is_text = match path {
         [Segment::Field(root), Segment::Field(field)] => {
             root == "event" && (field == "name" || field == "at")
@@ -389,5 +390,5 @@ fn known_kind(path: &[Segment]) -> Option<Kind> {
         [Segment::Field(root), _, Segment::Field(field)] => root == "steps" && field == "status",
         _ => false,
     };
-    is_text.then_some(Kind::Text)
+    is_text.then_some(ValueType::Text)
 }

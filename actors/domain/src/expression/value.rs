@@ -7,7 +7,7 @@ const SHOWN_BYTES_MAX: usize = 80;
 
 /// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ValueType {
     Null,
     Boolean,
     Number,
@@ -16,7 +16,7 @@ pub(super) enum Kind {
     Object,
 }
 
-impl Kind {
+impl ValueType {
     pub(super) const ALL: [Self; 6] =
         [Self::Null, Self::Boolean, Self::Number, Self::Text, Self::List, Self::Object];
 

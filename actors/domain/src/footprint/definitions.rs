@@ -9,7 +9,7 @@ use crate::task::action::{
 use crate::task::claims::{Claims, Guard, PerKey};
 use crate::task::parameters::Parameter;
 use crate::task::retry_on::{Numbers, RetryOn};
-use crate::task::rules::{After, Requirement, Rules};
+use crate::task::rules::{After, Requirement, SchedulingRules};
 use crate::task::script::Script;
 use crate::workflow::{
     Approval, Axis, Call, CallAuthor, CheckoutOptions, Plan, PlannedStep, Step, StepOptions, StepWork,
@@ -17,7 +17,7 @@ use crate::workflow::{
 };
 
 footprint! {
-    Rules, 368 {
+    SchedulingRules, 368 {
         heap: retry_on, requirement, calendars, listens, claims, after, deadline, step_resources, calls;
         flat: timing, misfire, overlap, delivery, priority, retry, timeout, execution_timeout, queue_timeout,
             jitter, max_runs, pause_after_failures, max_losses, has_parameters, lost_after, offline,

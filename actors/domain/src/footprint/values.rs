@@ -12,15 +12,15 @@ use crate::command::{
 };
 use crate::deadline::Watch;
 use crate::event::SkipReason;
-use crate::execution::binding::{Binding, Caller, StartOptions};
+use crate::execution::binding::{Caller, ExecutionInputs, StartOptions};
 use crate::execution::cause::Cause;
 use crate::execution::filter::ExecutionFilter;
 use crate::execution::state::{Execution, Grant, Holder, Occurrence, Stage, Status};
 use crate::hook::{Hook, HookCredentials};
 use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::incident::{
-    Acknowledgement, Change, ChangedIncident, Destination, Detail, Envelope, Incident, Item, Policy, Subject,
-    Undelivered,
+    Acknowledgement, ChangedIncident, Destination, Detail, Envelope, Incident, Item, MessageEntry, Policy,
+    Subject, Undelivered,
 };
 use crate::legal_hold::LegalHold;
 use crate::monitor::{Monitor, MonitorRun, MonitorSettings};
@@ -100,7 +100,7 @@ footprint! {
         heap: holder;
         flat: token, since;
     }
-    Binding, 208 {
+    ExecutionInputs, 208 {
         heap: parameters, step, matrix, requesters, host, lent, timer, title, caller, callee, retry_items,
             options;
         flat: matrix_record, is_backlog, kind;
@@ -193,7 +193,7 @@ footprint! {
         heap: escalate_after, calendars, destinations;
         flat: version, after_failures, remind_every, reads_cluster_log;
     }
-    Change, 256 {
+    MessageEntry, 256 {
         heap: detail, incident;
         flat: phase;
     }

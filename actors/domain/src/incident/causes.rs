@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Detail, IncidentEvent, Kind, Signal, Subject, Tracker};
+use super::{Detail, IncidentEvent, IncidentKind, Signal, Subject, Tracker};
 use crate::codec::Since;
 use crate::execution::cause::{Cause, headline};
 use crate::footprint::footprint;
@@ -140,7 +140,9 @@ impl Tracker {
     /// The event about causes that precedes a signal's own, if any.
     pub(crate) fn observe_cause(&self, signal: &Signal) -> Option<IncidentEvent> {
         match signal {
-            Signal::Problem { subject, detail, announce, is_worse } if subject.kind == Kind::Failure => {
+            Signal::Problem { subject, detail, announce, is_worse }
+                if subject.kind == IncidentKind::Failure =>
+            {
                 let open = self.incidents.get(subject).filter(|open| open.reported_at.is_some())?;
                 let cause = Cause::of(&detail.reason);
                 let is_known = match self.causes.get(subject) {

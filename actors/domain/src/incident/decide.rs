@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::causes::reported;
 use super::{
-    Detail, Incident, IncidentEvent, Kind, Outbox, Outcome, Phase, Policy, Selection, Signal, Subject,
-    Tracker,
+    Detail, Incident, IncidentEvent, IncidentKind, MessageOutcome, Outbox, Phase, Policy, Selection, Signal,
+    Subject, Tracker,
 };
 use crate::codec::Since;
 use crate::limits::{PROBLEMS_MAX, RESERVED_INCIDENTS};
@@ -47,8 +47,8 @@ impl Tracker {
 
     /// How many more incidents of a kind can open.
     #[must_use]
-    pub fn room_for(&self, kind: Kind) -> usize {
-        let reserved = if kind == Kind::Failure { 0 } else { RESERVED_INCIDENTS };
+    pub fn room_for(&self, kind: IncidentKind) -> usize {
+        let reserved = if kind == IncidentKind::Failure { 0 } else { RESERVED_INCIDENTS };
         (PROBLEMS_MAX + reserved).saturating_sub(self.incidents.len())
     }
 
@@ -74,7 +74,7 @@ impl Tracker {
                 let is_due = now.since(open.reminded_at) >= self.policy.remind_every;
                 (is_worse || is_due).then_some(Phase::Reminder)
             }
-            None => (subject.kind != Kind::Failure || count >= self.policy.after_failures)
+            None => (subject.kind != IncidentKind::Failure || count >= self.policy.after_failures)
                 .then_some(Phase::Opened),
         };
         Some(IncidentEvent::Occurred { subject, number, count, detail, message })
@@ -134,7 +134,7 @@ impl Tracker {
         &self,
         destination: &Arc<str>,
         message: Option<u64>,
-        outcome: &Outcome,
+        outcome: &MessageOutcome,
     ) -> Vec<IncidentEvent> {
         let Some(outbox) = self.outboxes.get(destination) else { return Vec::new() };
         if message.is_some() && message != outbox.next_message().map(|next| next.number) {
@@ -142,18 +142,20 @@ impl Tracker {
         }
         let destination = || destination.clone();
         let settled = message.and_then(|message| match outcome {
-            Outcome::Accepted => Some(IncidentEvent::Delivered { destination: destination(), message }),
-            Outcome::Retrying(_) => None,
-            Outcome::Abandoned(error) => {
+            MessageOutcome::Accepted => {
+                Some(IncidentEvent::Delivered { destination: destination(), message })
+            }
+            MessageOutcome::Retrying(_) => None,
+            MessageOutcome::Abandoned(error) => {
                 Some(IncidentEvent::Abandoned { destination: destination(), message, error: error.clone() })
             }
         });
         let known = outbox.failing.as_ref().map(|(_, error)| error);
         let health = match outcome {
-            Outcome::Accepted => {
+            MessageOutcome::Accepted => {
                 known.map(|_| IncidentEvent::Recovered { destination: destination(), is_removed: false })
             }
-            Outcome::Retrying(error) | Outcome::Abandoned(error) => (known != Some(error))
+            MessageOutcome::Retrying(error) | MessageOutcome::Abandoned(error) => (known != Some(error))
                 .then(|| IncidentEvent::Failing { destination: destination(), error: error.clone() }),
         };
         settled.into_iter().chain(health).collect()

@@ -41,7 +41,7 @@ pub enum IncidentRequest {
         /// The message; absent for a test message.
         message: Option<u64>,
         /// The result.
-        outcome: Outcome,
+        outcome: MessageOutcome,
     },
     /// Queues undelivered messages again.
     Resend {
@@ -79,7 +79,7 @@ pub enum Selection {
 
 /// The result of a delivery attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum MessageOutcome {
     /// The destination accepted the message.
     Accepted,
     /// Delivery keeps failing with this error, and is retried.

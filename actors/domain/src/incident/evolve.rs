@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::causes::Causes;
 use super::recoveries::Recovery;
 use super::{
-    Acknowledgement, Change, Destination, Detail, Incident, IncidentEvent, Kind, Log, Outbox, Phase, Policy,
-    Subject, Tracker,
+    Acknowledgement, Destination, Detail, Incident, IncidentEvent, IncidentKind, Log, MessageEntry, Outbox,
+    Phase, Policy, Subject, Tracker,
 };
 use crate::planted::Bug;
 use crate::record::RecordHeader;
@@ -67,7 +67,7 @@ impl Tracker {
                 self.resolve(origin, subject, detail, *announce);
             }
             IncidentEvent::Noticed { detail, count, pages } => {
-                let change = Change { phase: Phase::Notice, detail: detail.clone(), incident: None };
+                let change = MessageEntry { phase: Phase::Notice, detail: detail.clone(), incident: None };
                 self.queue(origin, change, *count, |to| to.step == 0 && (*pages || !to.is_pager));
             }
             IncidentEvent::Dispatched { destination, changes } => {
@@ -115,7 +115,7 @@ impl Tracker {
     fn report_causes(&mut self, origin: Origin<'_>, subject: &Subject) {
         let detail = self.causes.get_mut(subject).and_then(|causes| causes.report(origin.at));
         let Some((detail, open)) = detail.zip(self.incidents.get(subject).cloned()) else { return };
-        let change = Change { detail, ..open.change(subject, Phase::Reminder) };
+        let change = MessageEntry { detail, ..open.change(subject, Phase::Reminder) };
         self.queue(origin, change, 1, |to| open.has_reached(to) && !to.is_pager);
     }
 
@@ -206,7 +206,7 @@ impl Tracker {
         let Some(ended) = self.incidents.remove(subject) else { return };
         self.causes.remove(subject);
         self.record_recovery(subject, origin.at);
-        let mut change = Change { detail: detail.clone(), ..ended.change(subject, Phase::Resolved) };
+        let mut change = MessageEntry { detail: detail.clone(), ..ended.change(subject, Phase::Resolved) };
         if detail.name.is_empty() {
             change.detail.name = ended.detail.name.clone();
         }
@@ -224,7 +224,7 @@ impl Tracker {
     /// subjects.
     fn queue_again(&mut self, origin: Origin<'_>, destination: &Arc<str>, messages: &[u64]) {
         let Some(outbox) = self.outboxes.get_mut(destination) else { return };
-        let mut last_of_incident: BTreeMap<u64, Change> = BTreeMap::new();
+        let mut last_of_incident: BTreeMap<u64, MessageEntry> = BTreeMap::new();
         for change in outbox.resend(messages).iter().filter_map(|number| self.changes.get(number)) {
             last_of_incident.extend(change.incident.as_ref().map(|of| (of.number, change.clone())));
         }
@@ -254,13 +254,14 @@ impl Tracker {
     fn queue(
         &mut self,
         origin: Origin<'_>,
-        change: Change,
+        change: MessageEntry,
         count: u64,
         wants: impl Fn(&Destination) -> bool,
     ) {
         let subject = change.incident.as_ref().map(|of| &of.subject);
-        let own = subject
-            .filter(|subject| subject.kind == Kind::Destination && *subject.name == *origin.notification);
+        let own = subject.filter(|subject| {
+            subject.kind == IncidentKind::Destination && *subject.name == *origin.notification
+        });
         self.last_change += 1;
         for outbox in self.outboxes.values_mut() {
             if wants(&outbox.destination) && own.is_none_or(|own| own.part != outbox.destination.id) {

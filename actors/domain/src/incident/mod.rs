@@ -28,15 +28,15 @@ use crate::timestamp::{Span, Timestamp};
 use crate::words::words;
 
 pub use causes::ERROR_CHANGED;
-pub use event::{IncidentEvent, IncidentRequest, Log, Outcome, Selection};
+pub use event::{IncidentEvent, IncidentRequest, Log, MessageOutcome, Selection};
 pub use nodes::{NODE_OFFLINE_AFTER, NodeWatch};
 pub use outbox::{Envelope, Item, Outbox, Undelivered};
-pub use tracker::{Acknowledgement, Change, ChangedIncident, Incident, Tracker};
+pub use tracker::{Acknowledgement, ChangedIncident, Incident, MessageEntry, Tracker};
 
 /// The kind of problem that an incident is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub enum Kind {
+pub enum IncidentKind {
     /// A task's executions fail.
     Failure,
     /// A task missed a scheduled time.
@@ -79,7 +79,7 @@ pub enum Kind {
     Expiring(Since<26>),
 }
 
-words!(Kind {
+words!(IncidentKind {
     "failure" => Failure,
     "missed" => Missed,
     "late" => Late,
@@ -102,7 +102,7 @@ words!(Kind {
     "expiring" => Expiring(Since),
 });
 
-impl Kind {
+impl IncidentKind {
     /// Whether the problem lasts between its events. Otherwise a reminder needs another occurrence of it.
     fn is_ongoing(self) -> bool {
         !matches!(self, Self::Missed | Self::Late | Self::Cancelled(_) | Self::LeftOut(_))
@@ -115,7 +115,7 @@ pub struct Subject {
     /// The task, if it is about one.
     pub task: Option<TaskId>,
     /// The kind of problem.
-    pub kind: Kind,
+    pub kind: IncidentKind,
     /// The alert rule, breaker target, queue, agent or notification; empty for a problem of a task.
     pub name: Arc<str>,
     /// The execution of an alert or an unreachable attempt, or the destination of a notification; otherwise empty.
@@ -125,13 +125,13 @@ pub struct Subject {
 impl Subject {
     /// A problem of a task.
     #[must_use]
-    pub fn of_task(task: TaskId, kind: Kind) -> Self {
+    pub fn of_task(task: TaskId, kind: IncidentKind) -> Self {
         Self { task: Some(task), kind, name: Arc::default(), part: Arc::default() }
     }
 
     /// A problem of anything else.
     #[must_use]
-    pub fn named(kind: Kind, name: Arc<str>) -> Self {
+    pub fn named(kind: IncidentKind, name: Arc<str>) -> Self {
         Self { task: None, kind, name, part: Arc::default() }
     }
 }

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use super::{Detail, Kind, Signal, Subject, Tracker};
+use super::{Detail, IncidentKind, Signal, Subject, Tracker};
 use crate::agent::{is_node_host, node_host};
 use crate::codec::Since;
 use crate::identifier::NodeId;
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::timestamp::{Span, Timestamp};
 
 /// How long a node is without a lease before it has an incident. An agent has the same time.
@@ -27,7 +27,7 @@ impl NodeWatch {
     /// Returns each start and end of an incident repeatedly, until the tracker has it.
     pub fn check(
         &mut self,
-        replica: &Replica,
+        replica: &ClusterState,
         members: &[NodeId],
         tracker: &Tracker,
         monotonic: Span,
@@ -51,7 +51,7 @@ impl NodeWatch {
             }
             let since = known.iter().find(|(id, _)| *id == node).map_or(monotonic, |(_, since)| *since);
             self.silent.push((node, since));
-            let subject = Subject::named(Kind::Agent(Since), node_host(node));
+            let subject = Subject::named(IncidentKind::Agent(Since), node_host(node));
             let is_dead =
                 monotonic.0 >= since.0 + NODE_OFFLINE_AFTER.0 || Bug::EarlyNodeIncident.is_planted();
             if is_dead && !tracker.incidents().contains_key(&subject) {
@@ -62,7 +62,7 @@ impl NodeWatch {
         }
 
         for subject in tracker.incidents().keys().take_while(|subject| subject.task.is_none()) {
-            if subject.kind != Kind::Agent(Since) || !is_node_host(&subject.name) {
+            if subject.kind != IncidentKind::Agent(Since) || !is_node_host(&subject.name) {
                 continue;
             }
             let detail = match members.iter().find(|node| node_host(**node) == subject.name) {

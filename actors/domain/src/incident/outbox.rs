@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Change, Destination, Detail, ERROR_CHANGED, Phase, Subject};
+use super::{Destination, Detail, ERROR_CHANGED, MessageEntry, Phase, Subject};
 use crate::codec::Since;
 use crate::footprint::footprint;
 use crate::identifier::TaskId;
@@ -63,7 +63,7 @@ footprint! {
 /// A change in an outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
-    /// The number of the [`Change`].
+    /// The number of the [`MessageEntry`].
     pub change: u64,
     /// The number of events that it stands for.
     pub count: u64,
@@ -154,7 +154,7 @@ impl Outbox {
     }
 
     /// Queues a change and removes those that it makes obsolete. `count` is the number of new events.
-    pub(super) fn push(&mut self, number: u64, change: &Change, count: u64, at: Timestamp) {
+    pub(super) fn push(&mut self, number: u64, change: &MessageEntry, count: u64, at: Timestamp) {
         let phase = if *change.detail.event == *ERROR_CHANGED && change.phase == Phase::Reminder {
             Phase::Notice
         } else {
@@ -260,17 +260,18 @@ impl Outbox {
     }
 
     /// Chooses the changes of the next message: the oldest, and all that can be sent with it.
-    pub(super) fn select(&self, changes: &BTreeMap<u64, Change>) -> Vec<u64> {
+    pub(super) fn select(&self, changes: &BTreeMap<u64, MessageEntry>) -> Vec<u64> {
         let numbers = self.pending.values().flatten().map(|item| item.change);
         if self.destination.is_pager {
             return numbers.min().into_iter().collect();
         }
         let numbers: BTreeSet<u64> = numbers.collect();
-        let queued: Vec<(u64, &Change)> =
+        let queued: Vec<(u64, &MessageEntry)> =
             numbers.into_iter().filter_map(|number| Some((number, changes.get(&number)?))).collect();
         let Some((_, oldest)) = queued.first() else { return Vec::new() };
-        let is_alike =
-            |change: &Change| change.phase == oldest.phase && change.detail.event == oldest.detail.event;
+        let is_alike = |change: &MessageEntry| {
+            change.phase == oldest.phase && change.detail.event == oldest.detail.event
+        };
         let alike = queued.iter().filter(|(_, change)| is_alike(change));
         let causes: BTreeSet<String> = alike.map(|(_, change)| change.detail.cause()).collect();
         let only_cause = (causes.len() <= MESSAGE_CAUSES_APART_MAX).then(|| oldest.detail.cause());

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::causes::Causes;
 use super::recoveries::Recovery;
-use super::{Destination, Detail, Kind, Outbox, Phase, Policy, Subject};
+use super::{Destination, Detail, IncidentKind, Outbox, Phase, Policy, Subject};
 use crate::codec::Since;
 use crate::footprint::footprint;
 use crate::planted::Bug;
@@ -21,7 +21,7 @@ pub struct Tracker {
     /// By destination id.
     pub(super) outboxes: BTreeMap<Arc<str>, Outbox>,
     /// The changes that outboxes refer to, stored once however many destinations wait for them.
-    pub(super) changes: BTreeMap<u64, Change>,
+    pub(super) changes: BTreeMap<u64, MessageEntry>,
     pub(super) last_incident: u64,
     pub(super) last_change: u64,
     /// The number of changes at which unused ones are removed.
@@ -77,7 +77,7 @@ pub struct Acknowledgement {
 
 /// One entry of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
+pub struct MessageEntry {
     /// What it means for its incident.
     pub phase: Phase,
     /// The event that it reports.
@@ -108,10 +108,10 @@ impl Incident {
         self.reported_at.is_some() && destination.step <= self.escalated
     }
 
-    pub(super) fn change(&self, subject: &Subject, phase: Phase) -> Change {
+    pub(super) fn change(&self, subject: &Subject, phase: Phase) -> MessageEntry {
         let Self { number, since, count, is_adopted, .. } = *self;
         let incident = Some(ChangedIncident { subject: subject.clone(), number, since, count, is_adopted });
-        Change { phase, detail: self.detail.clone(), incident }
+        MessageEntry { phase, detail: self.detail.clone(), incident }
     }
 }
 
@@ -136,7 +136,7 @@ impl Tracker {
 
     /// A change that an outbox refers to.
     #[must_use]
-    pub fn change(&self, number: u64) -> Option<&Change> {
+    pub fn change(&self, number: u64) -> Option<&MessageEntry> {
         self.changes.get(&number)
     }
 
@@ -177,7 +177,7 @@ impl Tracker {
     /// latest job succeeded.
     pub(super) fn escalation_at(&self, subject: &Subject, incident: &Incident) -> Option<Timestamp> {
         if incident.acknowledged.is_some()
-            || subject.kind == Kind::Destination
+            || subject.kind == IncidentKind::Destination
             || self.recovery_at(subject).is_some()
         {
             return None;
@@ -193,7 +193,7 @@ impl Tracker {
 
     /// The ends of all incidents that may be open at a destination, for when it is removed.
     #[must_use]
-    pub fn ends_owed_to(&self, destination: &Destination) -> Vec<Change> {
+    pub fn ends_owed_to(&self, destination: &Destination) -> Vec<MessageEntry> {
         let open = self.incidents.iter().filter(|(_, open)| open.has_reached(destination));
         let queued = self.outboxes.get(&destination.id).into_iter().flat_map(Outbox::changes);
         let unsent =

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use super::entry::{Counts, DAY_MILLIS, Day, Entry, Link, Notes, Outcome, Verdict};
+use super::entry::{Counts, DAY_MILLIS, Day, Entry, EntryOutcome, Link, Notes, Verdict};
 use super::{EXCEPTIONS_MAX, LISTED_PER_DAY_MAX};
 use crate::codec::{self, CodecError};
 use crate::timestamp::Timestamp;
@@ -12,7 +12,7 @@ use crate::timestamp::Timestamp;
 const BLOCK_MILLIS: i64 = 32 * DAY_MILLIS;
 
 /// An entry with its time and date relative to the block: nine bytes for a success.
-type StoredEntry = (u32, i32, Outcome, Link, Option<Box<Notes>>);
+type StoredEntry = (u32, i32, EntryOutcome, Link, Option<Box<Notes>>);
 
 /// The number of the block that has an instant.
 pub(super) fn number_of(at: Timestamp) -> u32 {

@@ -147,8 +147,8 @@ pub struct Excuse {
 }
 
 impl Excuse {
-    pub(super) fn outcome(action: &str, by: &Arc<str>, why: Option<Arc<str>>) -> Outcome {
-        Outcome::Withheld(Arc::new(Self { action: action.into(), by: by.clone(), why }))
+    pub(super) fn outcome(action: &str, by: &Arc<str>, why: Option<Arc<str>>) -> EntryOutcome {
+        EntryOutcome::Withheld(Arc::new(Self { action: action.into(), by: by.clone(), why }))
     }
 }
 
@@ -164,7 +164,7 @@ impl fmt::Display for Excuse {
 
 /// What became of an occurrence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum EntryOutcome {
     /// It has no execution yet.
     Awaited,
     /// Its execution has not ended.
@@ -183,7 +183,7 @@ pub enum Outcome {
     Withheld(Arc<Excuse>),
 }
 
-impl Outcome {
+impl EntryOutcome {
     pub(super) fn is_success(&self) -> bool {
         matches!(self, Self::Succeeded | Self::Overdue(_) | Self::MadeUp)
     }
@@ -235,7 +235,7 @@ pub struct Entry {
     /// Its date in the zone of its trigger. A successor has the date of its predecessor.
     pub day: Day,
     /// What became of it.
-    pub outcome: Outcome,
+    pub outcome: EntryOutcome,
     pub(super) link: Link,
     pub(super) notes: Option<Box<Notes>>,
 }
@@ -245,20 +245,22 @@ impl Entry {
     #[must_use]
     pub fn of_run(run: ExecutionId, at: Timestamp, status: Status, resolution: Option<Resolution>) -> Self {
         let notes = resolution.map(|it| Box::new(Notes { resolution: Some(it), ..Notes::default() }));
-        Self { at, day: Day::in_utc(at), outcome: Outcome::Ended(status), link: Link::Other(run), notes }
+        Self { at, day: Day::in_utc(at), outcome: EntryOutcome::Ended(status), link: Link::Other(run), notes }
     }
 
     /// Its verdict.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         match self.outcome {
-            Outcome::Awaited | Outcome::Open => Verdict::Pending,
-            Outcome::Succeeded => Verdict::Done,
-            Outcome::Overdue(_) | Outcome::MadeUp => Verdict::Late,
-            Outcome::Withheld(_) => Verdict::Excused,
-            Outcome::Ended(_) | Outcome::NotRun(_) if self.resolution().is_some() => Verdict::Resolved,
-            Outcome::Ended(_) => Verdict::Failed,
-            Outcome::NotRun(_) => Verdict::Missing,
+            EntryOutcome::Awaited | EntryOutcome::Open => Verdict::Pending,
+            EntryOutcome::Succeeded => Verdict::Done,
+            EntryOutcome::Overdue(_) | EntryOutcome::MadeUp => Verdict::Late,
+            EntryOutcome::Withheld(_) => Verdict::Excused,
+            EntryOutcome::Ended(_) | EntryOutcome::NotRun(_) if self.resolution().is_some() => {
+                Verdict::Resolved
+            }
+            EntryOutcome::Ended(_) => Verdict::Failed,
+            EntryOutcome::NotRun(_) => Verdict::Missing,
         }
     }
 
@@ -270,7 +272,7 @@ impl Entry {
 
     /// Whether it is missing for an overlap, and has no deadline.
     pub(super) fn is_tolerated(&self) -> bool {
-        self.outcome == Outcome::NotRun(Cause::Overlap)
+        self.outcome == EntryOutcome::NotRun(Cause::Overlap)
             && self.deadline().is_none()
             && self.resolution().is_none()
     }
@@ -316,24 +318,28 @@ impl Entry {
     fn reason_of_outcome(&self, name_of: &dyn Fn(TaskId) -> Option<String>) -> Option<String> {
         let predecessor = self.predecessor().map(name_of);
         let reason = match (&self.outcome, predecessor) {
-            (Outcome::Awaited | Outcome::Open | Outcome::Succeeded, _) => return None,
-            (Outcome::Overdue(by), _) => format!("it succeeded {} after its deadline", by.rough()),
-            (Outcome::MadeUp, _) => {
+            (EntryOutcome::Awaited | EntryOutcome::Open | EntryOutcome::Succeeded, _) => return None,
+            (EntryOutcome::Overdue(by), _) => format!("it succeeded {} after its deadline", by.rough()),
+            (EntryOutcome::MadeUp, _) => {
                 "a retry or a backfill succeeded after the next occurrence was due".into()
             }
-            (Outcome::Ended(Status::TimedOut), _) => "it timed out".into(),
-            (Outcome::Ended(Status::Cancelled), _) => "it was cancelled".into(),
-            (Outcome::Ended(Status::Lost), _) => "it was lost with its worker".into(),
-            (Outcome::Ended(_), _) => "it failed".into(),
-            (Outcome::NotRun(Cause::Overlap), Some(Some(name))) => {
+            (EntryOutcome::Ended(Status::TimedOut), _) => "it timed out".into(),
+            (EntryOutcome::Ended(Status::Cancelled), _) => "it was cancelled".into(),
+            (EntryOutcome::Ended(Status::Lost), _) => "it was lost with its worker".into(),
+            (EntryOutcome::Ended(_), _) => "it failed".into(),
+            (EntryOutcome::NotRun(Cause::Overlap), Some(Some(name))) => {
                 format!("its predecessor `{name}` was skipped for an overlap")
             }
-            (Outcome::NotRun(_), Some(Some(name))) => format!("its predecessor `{name}` did not succeed"),
-            (Outcome::NotRun(_), Some(None)) => Cause::Predecessor.explanation().into(),
-            (Outcome::NotRun(cause), None) => cause.explanation().into(),
-            (Outcome::Withheld(excuse), Some(Some(name))) => format!("its predecessor `{name}` was {excuse}"),
-            (Outcome::Withheld(_), Some(None)) => "a predecessor was excused".into(),
-            (Outcome::Withheld(excuse), None) => excuse.to_string(),
+            (EntryOutcome::NotRun(_), Some(Some(name))) => {
+                format!("its predecessor `{name}` did not succeed")
+            }
+            (EntryOutcome::NotRun(_), Some(None)) => Cause::Predecessor.explanation().into(),
+            (EntryOutcome::NotRun(cause), None) => cause.explanation().into(),
+            (EntryOutcome::Withheld(excuse), Some(Some(name))) => {
+                format!("its predecessor `{name}` was {excuse}")
+            }
+            (EntryOutcome::Withheld(_), Some(None)) => "a predecessor was excused".into(),
+            (EntryOutcome::Withheld(excuse), None) => excuse.to_string(),
         };
         Some(match self.resolution().filter(|_| self.verdict() == Verdict::Resolved) {
             Some(resolution) => format!("{reason}; resolved by {}: {}", resolution.by, resolution.reason),
@@ -346,7 +352,7 @@ impl Entry {
     }
 
     /// Gives it an outcome of its own.
-    pub(super) fn set_outcome(&mut self, outcome: Outcome) {
+    pub(super) fn set_outcome(&mut self, outcome: EntryOutcome) {
         self.outcome = outcome;
         self.notes.iter_mut().for_each(|notes| notes.predecessor = None);
     }

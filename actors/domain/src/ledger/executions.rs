@@ -1,6 +1,6 @@
 //! Follows an occurrence from its fire or its skip to its end.
 
-use super::entry::{Cause, Entry, Excuse, Link, Outcome, Resolution, SkippedStep};
+use super::entry::{Cause, Entry, EntryOutcome, Excuse, Link, Resolution, SkippedStep};
 use super::fold::Fold;
 use super::successors::Reach;
 use super::task::OpenRun;
@@ -103,7 +103,7 @@ impl Fold<'_> {
             Occurrence::Scheduled(original) | Occurrence::Moved(original) => {
                 self.get(task, at).or_else(|| {
                     let row = self.task(task);
-                    Some(row.entry_on(row.day_of(task, original), at, Outcome::Awaited))
+                    Some(row.entry_on(row.day_of(task, original), at, EntryOutcome::Awaited))
                 })
             }
             Occurrence::Backfill { .. } if self.has_task(task) => {
@@ -157,12 +157,12 @@ impl Fold<'_> {
         if entry.outcome.is_success() {
             return;
         }
-        let is_repeat = entry.outcome != Outcome::Awaited;
+        let is_repeat = entry.outcome != EntryOutcome::Awaited;
         self.task(task).open.insert(execution, OpenRun { at: entry.at, link, has_started: false, is_repeat });
 
         // Nobody expects an excused occurrence to succeed, so only a success changes it.
-        if !matches!(entry.outcome, Outcome::Withheld(_)) {
-            entry.set_outcome(Outcome::Open);
+        if !matches!(entry.outcome, EntryOutcome::Withheld(_)) {
+            entry.set_outcome(EntryOutcome::Open);
             entry.link = link;
         }
         self.put(task, entry);
@@ -179,10 +179,10 @@ impl Fold<'_> {
         if let Some(cause) = Cause::of_skip(reason)
             .filter(|_| RunRole::default().counts_for_date(occurrence) && self.has_task(task))
         {
-            self.follow_rerun(task, execution, Some(Outcome::NotRun(cause)));
+            self.follow_rerun(task, execution, Some(EntryOutcome::NotRun(cause)));
         }
         let Some(mut entry) = self.due_entry(task, occurrence, at, false) else { return };
-        let is_first = entry.outcome == Outcome::Awaited;
+        let is_first = entry.outcome == EntryOutcome::Awaited;
         if !is_first && entry.predecessor().is_none() {
             // It already has an outcome of its own, such as that of a backfill.
             return;
@@ -194,10 +194,10 @@ impl Fold<'_> {
             }
             _ if Bug::ExcusedSkip.is_planted() => Excuse::outcome("skipped", self.actor, None),
             (SkipReason::Missed, Some(cause)) => {
-                self.task(task).paused_at(at).unwrap_or(Outcome::NotRun(cause))
+                self.task(task).paused_at(at).unwrap_or(EntryOutcome::NotRun(cause))
             }
-            (_, Some(Cause::Overlap)) => Outcome::NotRun(self.cause_of_overlap(task)),
-            (_, Some(cause)) => Outcome::NotRun(cause),
+            (_, Some(Cause::Overlap)) => EntryOutcome::NotRun(self.cause_of_overlap(task)),
+            (_, Some(cause)) => EntryOutcome::NotRun(cause),
             (SkipReason::Forbidden { calendar }, _) => self.reader().excuse_of_calendar(calendar),
             (SkipReason::ByHand, _) => {
                 Excuse::outcome("skipped", &self.task(task).skipped.remove(&at).unwrap_or_default(), None)
@@ -230,9 +230,11 @@ impl Fold<'_> {
         self.follow_rerun(task, execution, None);
         let Some((run, mut entry)) = self.close(task, execution) else { return };
         entry.outcome = match entry.deadline() {
-            Some(deadline) if finished_at > deadline => Outcome::Overdue(finished_at.since(deadline)),
-            None if run.is_repeat && self.reader().was_followed(task, run.at, finished_at) => Outcome::MadeUp,
-            _ => Outcome::Succeeded,
+            Some(deadline) if finished_at > deadline => EntryOutcome::Overdue(finished_at.since(deadline)),
+            None if run.is_repeat && self.reader().was_followed(task, run.at, finished_at) => {
+                EntryOutcome::MadeUp
+            }
+            _ => EntryOutcome::Succeeded,
         };
         entry.link = run.link;
         let mut skipped_steps = entry.notes.take().map(|notes| notes.skipped_steps).unwrap_or_default();
@@ -241,7 +243,7 @@ impl Fold<'_> {
             entry.notes_mut().skipped_steps = skipped_steps;
         }
 
-        if entry.outcome != Outcome::Succeeded {
+        if entry.outcome != EntryOutcome::Succeeded {
             self.task(task).late = Some((finished_at, entry.clone()));
         }
         self.put(task, entry);
@@ -268,16 +270,18 @@ impl Fold<'_> {
         status: Status,
         cause: Option<Cause>,
     ) {
-        self.follow_rerun(task, execution, Some(Outcome::Ended(status)));
+        self.follow_rerun(task, execution, Some(EntryOutcome::Ended(status)));
         self.end(task, execution, |run| match cause {
-            Some(cause) if !run.has_started && !run.is_repeat => Outcome::NotRun(cause),
-            _ => Outcome::Ended(status),
+            Some(cause) if !run.has_started && !run.is_repeat => EntryOutcome::NotRun(cause),
+            _ => EntryOutcome::Ended(status),
         });
     }
 
-    fn end(&mut self, task: TaskId, execution: ExecutionId, outcome: impl FnOnce(OpenRun) -> Outcome) {
+    fn end(&mut self, task: TaskId, execution: ExecutionId, outcome: impl FnOnce(OpenRun) -> EntryOutcome) {
         let Some((run, mut entry)) = self.close(task, execution) else { return };
-        if entry.outcome != Outcome::Open || self.task(task).open.values().any(|other| other.at == run.at) {
+        if entry.outcome != EntryOutcome::Open
+            || self.task(task).open.values().any(|other| other.at == run.at)
+        {
             return;
         }
 
@@ -291,7 +295,8 @@ impl Fold<'_> {
 
     pub(super) fn resolve(&mut self, task: TaskId, at: Timestamp, resolution: Resolution) {
         let entry = self.get(task, at).or_else(|| self.reader().unsettled_at(task, at));
-        let Some(mut entry) = entry.filter(|it| matches!(it.outcome, Outcome::Ended(_) | Outcome::NotRun(_)))
+        let Some(mut entry) =
+            entry.filter(|it| matches!(it.outcome, EntryOutcome::Ended(_) | EntryOutcome::NotRun(_)))
         else {
             return;
         };

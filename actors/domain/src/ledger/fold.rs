@@ -11,15 +11,15 @@ use crate::agent::loan::LoanFact;
 use crate::by_date::DateEvent;
 use crate::change::ChangeEvent;
 use crate::codec;
-use crate::command::Change;
+use crate::command::OccurrenceOverride;
 use crate::counting::RunRole;
 use crate::event::{CorrectionEvent, Event, PauseCause, RunEvent};
 use crate::execution::state::Occurrence;
 use crate::identifier::{TaskId, TenantId};
 use crate::record::Record;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::start::StartEvent;
-use crate::task::rules::{Rules, Timing};
+use crate::task::rules::{SchedulingRules, Timing};
 use crate::task::sealed::Sealed;
 use crate::task::state::{Override, PauseTerms};
 use crate::timestamp::{Span, Timestamp};
@@ -43,7 +43,7 @@ impl Ledger {
 
     /// Begins with a tenant's state, because its earlier records are gone.
     #[must_use]
-    pub fn seeded(replica: &Replica, tenant: TenantId) -> Self {
+    pub fn seeded(replica: &ClusterState, tenant: TenantId) -> Self {
         let mut ledger = Self { folded: replica.head(tenant).sequence, rows: Rows::default() };
         let mut fold =
             Fold { rows: &mut ledger.rows, source: &super::NoRows, at: replica.logged(), actor: &"".into() };
@@ -269,7 +269,7 @@ impl Fold<'_> {
     fn define(
         &mut self,
         task: TaskId,
-        rules: &Rules,
+        rules: &SchedulingRules,
         definition: &Sealed,
         created_at: Option<Timestamp>,
         next: Option<Timestamp>,
@@ -322,20 +322,20 @@ impl Fold<'_> {
         row.moved.clear();
     }
 
-    fn change_occurrence(&mut self, task: TaskId, at: Timestamp, change: Change) {
+    fn change_occurrence(&mut self, task: TaskId, at: Timestamp, change: OccurrenceOverride) {
         let actor = self.actor;
         let row = self.task(task);
         row.skipped.remove(&at);
         row.moved.remove(&at);
         match change {
-            Change::Move { to } => drop(row.moved.insert(at, Some(to))),
+            OccurrenceOverride::Move { to } => drop(row.moved.insert(at, Some(to))),
             // An occurrence that was moved beyond its own time is skipped without a further record.
-            Change::Skip if row.next.is_none_or(|next| at < next) => {
+            OccurrenceOverride::Skip if row.next.is_none_or(|next| at < next) => {
                 let entry = row.entry(task, at, Excuse::outcome("skipped", actor, None));
                 self.settle(task, &[(entry, 1)]);
             }
-            Change::Skip => drop(row.skipped.insert(at, actor.clone())),
-            Change::Restore => {}
+            OccurrenceOverride::Skip => drop(row.skipped.insert(at, actor.clone())),
+            OccurrenceOverride::Restore => {}
         }
     }
 
@@ -362,7 +362,7 @@ impl Fold<'_> {
         }
     }
 
-    fn seed(&mut self, replica: &Replica, tenant: TenantId) {
+    fn seed(&mut self, replica: &ClusterState, tenant: TenantId) {
         let nobody = self.actor;
         for task in replica.tasks().iter().filter(|task| task.tenant == tenant) {
             if let Some(cause) = task.paused {

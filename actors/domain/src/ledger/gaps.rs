@@ -4,7 +4,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::entry::{Cause, Day, Entry, Excuse, Link, Outcome};
+use super::entry::{Cause, Day, Entry, EntryOutcome, Excuse, Link};
 use super::fold::Fold;
 use super::successors::Reach;
 use super::task::TaskRow;
@@ -78,7 +78,7 @@ impl Reader<'_> {
         self.schedule(task, &*self.row(task)?)
     }
 
-    pub(super) fn excuse_of_calendar(&self, name: &str) -> Outcome {
+    pub(super) fn excuse_of_calendar(&self, name: &str) -> EntryOutcome {
         let calendars = self.rows.calendars(self.source);
         let author = calendars.get(name).map(|(author, _)| author.clone()).unwrap_or_default();
         let suffix = if author.is_empty() { "" } else { ", saved" };
@@ -118,7 +118,7 @@ impl Reader<'_> {
                 (None, None) => self.passed_unsettled(row, at),
             };
             // The pings of a monitor with a period do not follow its schedule.
-            if outcome != Outcome::Awaited || !row.monitor.is_some_and(|monitor| monitor.has_period) {
+            if outcome != EntryOutcome::Awaited || !row.monitor.is_some_and(|monitor| monitor.has_period) {
                 found.push((row.entry(task, at, outcome), count));
             }
         }
@@ -133,8 +133,8 @@ impl Reader<'_> {
             .collect()
     }
 
-    fn passed_unsettled(&self, row: &TaskRow, at: Timestamp) -> Outcome {
-        row.paused_at(at).filter(|_| at <= self.now).unwrap_or(Outcome::Awaited)
+    fn passed_unsettled(&self, row: &TaskRow, at: Timestamp) -> EntryOutcome {
+        row.paused_at(at).filter(|_| at <= self.now).unwrap_or(EntryOutcome::Awaited)
     }
 
     /// Whether a task had another occurrence after `at`, by the time `until`.
@@ -158,7 +158,7 @@ impl Fold<'_> {
             let block = self.rows.block_mut(self.source, task, entry.at);
             block.counted.entry(entry.day).or_default().add(entry, count - 1);
         }
-        if self.get(task, entry.at).is_none_or(|known| known.outcome == Outcome::Awaited) {
+        if self.get(task, entry.at).is_none_or(|known| known.outcome == EntryOutcome::Awaited) {
             self.put(task, entry.clone());
         }
     }
@@ -173,7 +173,7 @@ impl Fold<'_> {
         let is_listable = schedule.next_after(Timestamp(at.0 - 1)) == Some(at)
             && schedule.next_after(at).is_some_and(|next| next.since(at) >= Span::hours(1));
         if is_listable && self.get(task, at).is_none() {
-            let entry = self.task(task).entry_on(day, at, Outcome::Awaited);
+            let entry = self.task(task).entry_on(day, at, EntryOutcome::Awaited);
             self.put(task, entry);
         }
     }
@@ -190,7 +190,7 @@ impl Fold<'_> {
         task: TaskId,
         range: RangeInclusive<Timestamp>,
         count: u32,
-        excuse: Option<&Outcome>,
+        excuse: Option<&EntryOutcome>,
         next: Option<Timestamp>,
     ) {
         let (first, last) = range.clone().into_inner();
@@ -206,8 +206,8 @@ impl Fold<'_> {
         }
 
         let has_period = row.monitor.is_some_and(|monitor| monitor.has_period);
-        let misfire =
-            (!has_period && !Bug::ForgottenMisfire.is_planted()).then_some(Outcome::NotRun(Cause::Misfire));
+        let misfire = (!has_period && !Bug::ForgottenMisfire.is_planted())
+            .then_some(EntryOutcome::NotRun(Cause::Misfire));
         let stretch = |(at, count)| {
             let outcome = excuse.cloned().or_else(|| row.paused_at(at)).or_else(|| misfire.clone())?;
             Some((row.entry(task, at, outcome), count))
@@ -227,10 +227,10 @@ impl Fold<'_> {
     }
 
     /// Records the occurrences that are due, because no record will. Those that have no outcome get `otherwise`.
-    pub(super) fn settle_unsettled(&mut self, task: TaskId, otherwise: &Outcome) {
+    pub(super) fn settle_unsettled(&mut self, task: TaskId, otherwise: &EntryOutcome) {
         let row = self.task(task).clone();
         let mut stretches = self.reader().unsettled(task, &row, Timestamp::MIN..=self.at);
-        for (entry, _) in stretches.iter_mut().filter(|(entry, _)| entry.outcome == Outcome::Awaited) {
+        for (entry, _) in stretches.iter_mut().filter(|(entry, _)| entry.outcome == EntryOutcome::Awaited) {
             entry.outcome = otherwise.clone();
         }
         self.settle(task, &stretches);
@@ -253,7 +253,7 @@ impl Fold<'_> {
             let outcome = if is_excused {
                 Excuse::outcome("", &"".into(), None)
             } else {
-                Outcome::NotRun(Cause::Misfire)
+                EntryOutcome::NotRun(Cause::Misfire)
             };
             let found = instants(row, schedule.as_ref(), first.max(to.plus(Span(1)))..=last, &[], last);
             passed.extend(found.into_iter().map(|(at, count)| (row.entry(task, at, outcome.clone()), count)));

@@ -22,7 +22,7 @@ mod task;
 mod view;
 mod waits;
 
-pub use self::entry::{Cause, Counts, Day, Entry, Excuse, Outcome, Resolution, Verdict};
+pub use self::entry::{Cause, Counts, Day, Entry, EntryOutcome, Excuse, Resolution, Verdict};
 pub use self::fold::Ledger;
 pub use self::rows::{Changes, Key, NoRows, Source};
 pub use self::standing::Standing;

@@ -3,7 +3,7 @@
 //! With a schedule, a ping counts for the latest occurrence, or for the next one if that is imminent. With a period, each run is
 //! an occurrence, and so is each ping that is overdue.
 
-use super::entry::{Cause, Link, Outcome};
+use super::entry::{Cause, EntryOutcome, Link};
 use super::fold::Fold;
 use super::task::MonitorRow;
 use crate::execution::state::Status;
@@ -20,7 +20,7 @@ impl Fold<'_> {
                 *monitor = Some(MonitorRow::new(settings, awaited));
             }
             MonitorEvent::Removed { task, .. } => {
-                self.stop_awaiting(task, Outcome::NotRun(Cause::NoPing));
+                self.stop_awaiting(task, EntryOutcome::NotRun(Cause::NoPing));
                 self.task(task).monitor = None;
             }
             MonitorEvent::Due { task, occurrence, scheduled_at, next, .. } => {
@@ -49,22 +49,23 @@ impl Fold<'_> {
     }
 
     fn await_ping(&mut self, task: TaskId, at: Timestamp) {
-        self.stop_awaiting(task, Outcome::NotRun(Cause::NoPing));
+        self.stop_awaiting(task, EntryOutcome::NotRun(Cause::NoPing));
 
         let row = self.task(task);
         row.monitor.iter_mut().for_each(|monitor| monitor.awaited = Some(at));
-        let entry = row.entry(task, at, Outcome::Awaited);
+        let entry = row.entry(task, at, EntryOutcome::Awaited);
         self.put_stretch(task, &(entry, 1));
     }
 
     /// Gives the occurrence that waits for a ping another outcome. After its grace period it is missing, whatever happens.
-    pub(super) fn stop_awaiting(&mut self, task: TaskId, outcome: Outcome) {
+    pub(super) fn stop_awaiting(&mut self, task: TaskId, outcome: EntryOutcome) {
         let now = self.at;
         let row = self.task(task);
         let Some(monitor) = &mut row.monitor else { return };
         let Some(at) = monitor.awaited.take() else { return };
 
-        let outcome = if now.since(at) > monitor.grace { Outcome::NotRun(Cause::NoPing) } else { outcome };
+        let outcome =
+            if now.since(at) > monitor.grace { EntryOutcome::NotRun(Cause::NoPing) } else { outcome };
         let entry = row.entry(task, at, outcome);
         self.settle(task, &[(entry, 1)]);
     }
@@ -90,7 +91,7 @@ impl Fold<'_> {
             (None, None, None) => return,
         };
 
-        let new = is_new.then(|| row.entry(task, at, Outcome::Awaited));
+        let new = is_new.then(|| row.entry(task, at, EntryOutcome::Awaited));
         if let Some(entry) = self.get(task, at).or(new) {
             self.open(task, execution, entry, Link::Other(execution));
         }

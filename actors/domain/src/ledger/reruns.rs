@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::{Cause, Entry, Link, Outcome};
+use super::entry::{Cause, Entry, EntryOutcome, Link};
 use super::fold::Fold;
 use crate::by_date::{Rerun, RerunEntry};
 use crate::identifier::{ExecutionId, TaskId};
@@ -45,7 +45,12 @@ impl Fold<'_> {
     }
 
     /// Follows the end of an execution. `failure` is its outcome, unless it has succeeded.
-    pub(super) fn follow_rerun(&mut self, task: TaskId, execution: ExecutionId, failure: Option<Outcome>) {
+    pub(super) fn follow_rerun(
+        &mut self,
+        task: TaskId,
+        execution: ExecutionId,
+        failure: Option<EntryOutcome>,
+    ) {
         if self.task(task).extra.remove(&execution) || self.task(task).reruns.is_empty() {
             return;
         }
@@ -70,7 +75,7 @@ impl Fold<'_> {
             if let Some(mut entry) = only.filter(|it| it.outcome.is_success()) {
                 self.keep_lateness(other, &mut entry);
                 entry.link = Link::None;
-                entry.outcome = Outcome::NotRun(Cause::Predecessor);
+                entry.outcome = EntryOutcome::NotRun(Cause::Predecessor);
                 entry.notes_mut().predecessor = Some(task);
                 self.put(other, entry);
             }
@@ -79,7 +84,7 @@ impl Fold<'_> {
 
     /// A success has dropped its deadline. One that missed it gets it back, so that its replacement is late too.
     fn keep_lateness(&mut self, task: TaskId, entry: &mut Entry) {
-        if matches!(entry.outcome, Outcome::Overdue(_)) {
+        if matches!(entry.outcome, EntryOutcome::Overdue(_)) {
             let deadline = self.task(task).deadline.as_ref().map_or(entry.at, |rule| rule.plan(entry.at));
             entry.notes_mut().deadline = Some(deadline);
         }

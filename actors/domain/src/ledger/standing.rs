@@ -3,7 +3,7 @@
 //! The latest verdict always counts. A task that is due at most four times a day does other work each time, so its earlier
 //! problems count too, for a week. For a more frequent task, the next success covers them.
 
-use super::entry::{Day, Entry, Outcome, Verdict};
+use super::entry::{Day, Entry, EntryOutcome, Verdict};
 use super::task::{RECENT, TaskRow};
 use super::view::Reader;
 use super::{PROBLEM_LISTED_FOR, RARE_PER_DAY_MAX};
@@ -77,7 +77,7 @@ impl Reader<'_> {
         let mut week = recorded.entries;
 
         let mut latest = row.latest.clone();
-        if matches!(row.current_pause(), Some(Outcome::NotRun(_))) {
+        if matches!(row.current_pause(), Some(EntryOutcome::NotRun(_))) {
             let after = latest.as_ref().map_or(Timestamp::MIN, |latest| latest.at);
             // Resolving an occurrence of the pause records it, but not those before it.
             let unsettled = self.unsettled(task, &row, after.min(from)..=self.now).into_iter().map(|it| it.0);

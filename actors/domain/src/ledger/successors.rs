@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::block::numbers_of;
-use super::entry::{Cause, Day, Entry, Link, Outcome};
+use super::entry::{Cause, Day, Entry, EntryOutcome, Link};
 use super::fold::Fold;
 use super::gaps::Stretch;
 use super::task::TaskRow;
@@ -37,9 +37,11 @@ pub(super) struct Successor {
 /// The entry that a successor gets from the entry of a predecessor.
 fn inherited(row: &TaskRow, predecessor: TaskId, from: &Entry) -> Entry {
     let outcome = match &from.outcome {
-        Outcome::Awaited | Outcome::Open => return row.entry_on(from.day, from.at, Outcome::Awaited),
-        same @ (Outcome::Withheld(_) | Outcome::NotRun(Cause::Overlap)) => same.clone(),
-        _ => Outcome::NotRun(Cause::Predecessor),
+        EntryOutcome::Awaited | EntryOutcome::Open => {
+            return row.entry_on(from.day, from.at, EntryOutcome::Awaited);
+        }
+        same @ (EntryOutcome::Withheld(_) | EntryOutcome::NotRun(Cause::Overlap)) => same.clone(),
+        _ => EntryOutcome::NotRun(Cause::Predecessor),
     };
     let mut entry = row.entry_on(from.day, from.at, outcome);
     entry.notes_mut().predecessor = Some(from.predecessor().unwrap_or(predecessor));
@@ -148,7 +150,7 @@ impl Reader<'_> {
 
         let mut by_day = BTreeMap::<Day, Entry>::new();
         for (entry, _) in found.into_values() {
-            if by_day.get(&entry.day).is_none_or(|known| known.outcome == Outcome::Awaited) {
+            if by_day.get(&entry.day).is_none_or(|known| known.outcome == EntryOutcome::Awaited) {
                 by_day.insert(entry.day, entry);
             }
         }
@@ -215,9 +217,9 @@ impl Fold<'_> {
         let is_scheduled = run == ExecutionId::of(task, Occurrence::Scheduled(at), at);
         let entry = self
             .get(task, at)
-            .or_else(|| is_scheduled.then(|| self.task(task).entry(task, at, Outcome::Open)));
+            .or_else(|| is_scheduled.then(|| self.task(task).entry(task, at, EntryOutcome::Open)));
         if let Some(entry) = entry {
-            let cancelled = Entry { outcome: Outcome::Ended(Status::Cancelled), ..entry };
+            let cancelled = Entry { outcome: EntryOutcome::Ended(Status::Cancelled), ..entry };
             self.pass_on(task, &[(cancelled, 1)], Reach::Unstarted);
         }
     }
@@ -238,12 +240,12 @@ impl Fold<'_> {
 
         let now = self.at;
         let row = self.task(task);
-        let mut entry = known.unwrap_or_else(|| row.entry_on(day, at, Outcome::Awaited));
+        let mut entry = known.unwrap_or_else(|| row.entry_on(day, at, EntryOutcome::Awaited));
         let is_first_round = !matches!(occurrence, Occurrence::After { round: 1.., .. });
         if let Some(Deadline::After(span)) = row.deadline.as_ref().map(|rule| rule.deadline)
             && is_first_round
             && occurrence.date().is_none()
-            && entry.outcome == Outcome::Awaited
+            && entry.outcome == EntryOutcome::Awaited
         {
             // It cannot start before its predecessors have ended.
             entry.notes_mut().deadline = Some(now.plus(span));
@@ -304,7 +306,7 @@ impl Fold<'_> {
 
     /// Records that a successor was skipped, because a predecessor did not succeed.
     pub(super) fn inherit_skip(&mut self, task: TaskId, predecessor: TaskId, known: Entry) {
-        if known.outcome != Outcome::Awaited {
+        if known.outcome != EntryOutcome::Awaited {
             return;
         }
         // A predecessor without an entry was not due, such as one that runs only on a failure.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::{Cause, Day, Entry, Excuse, Link, Notes, Outcome, Verdict};
+use super::entry::{Cause, Day, Entry, EntryOutcome, Excuse, Link, Notes, Verdict};
 use super::reruns::Withdrawal;
 use crate::codec::Since;
 use crate::deadline::{Deadline, DeadlineRule};
@@ -14,7 +14,7 @@ use crate::identifier::{CommandId, ExecutionId, TaskId};
 use crate::monitor::MonitorSettings;
 use crate::schedule::{BusinessClock, DateRules, LocalClock, Schedule};
 use crate::task::definition::{Definition, MisfirePolicy};
-use crate::task::rules::{After, Rules};
+use crate::task::rules::{After, SchedulingRules};
 use crate::task::state::PauseTerms;
 use crate::task::trigger::Trigger;
 use crate::timestamp::{Span, Timestamp};
@@ -106,7 +106,7 @@ pub(super) struct Pause {
     /// When it was meant to end. After an outage, its end is recorded later.
     until: Option<Timestamp>,
     /// The outcome of the occurrences in it.
-    pub(super) outcome: Outcome,
+    pub(super) outcome: EntryOutcome,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -119,7 +119,7 @@ pub(super) struct OpenRun {
 }
 
 impl TaskRow {
-    pub(super) fn define(&mut self, rules: &Rules, definition: &Definition, at: Timestamp) {
+    pub(super) fn define(&mut self, rules: &SchedulingRules, definition: &Definition, at: Timestamp) {
         let zone = definition.clock().name();
         let after = rules.chained().cloned();
         if after != self.after {
@@ -172,11 +172,11 @@ impl TaskRow {
     }
 
     /// A new entry for an occurrence of its own schedule.
-    pub(super) fn entry(&self, task: TaskId, at: Timestamp, outcome: Outcome) -> Entry {
+    pub(super) fn entry(&self, task: TaskId, at: Timestamp, outcome: EntryOutcome) -> Entry {
         self.entry_on(self.day_of(task, at), at, outcome)
     }
 
-    pub(super) fn entry_on(&self, day: Day, at: Timestamp, outcome: Outcome) -> Entry {
+    pub(super) fn entry_on(&self, day: Day, at: Timestamp, outcome: EntryOutcome) -> Entry {
         let notes =
             |rule: &DeadlineRule| Box::new(Notes { deadline: Some(rule.plan(at)), ..Notes::default() });
         Entry { at, day, outcome, link: Link::None, notes: self.deadline.as_ref().map(notes) }
@@ -184,7 +184,7 @@ impl TaskRow {
 
     pub(super) fn pause(&mut self, cause: PauseCause, by: &Arc<str>, terms: &PauseTerms, after: Timestamp) {
         let outcome = match cause {
-            PauseCause::Failures { .. } => Outcome::NotRun(Cause::AutomaticPause),
+            PauseCause::Failures { .. } => EntryOutcome::NotRun(Cause::AutomaticPause),
             PauseCause::Requested => Excuse::outcome("paused", by, terms.reason.clone()),
         };
         self.resume(after);
@@ -202,12 +202,12 @@ impl TaskRow {
     }
 
     /// The outcome of an occurrence at an instant of a pause. A timed pause ends without a record if its task is deleted first.
-    pub(super) fn paused_at(&self, at: Timestamp) -> Option<Outcome> {
+    pub(super) fn paused_at(&self, at: Timestamp) -> Option<EntryOutcome> {
         let covers = |pause: &&Pause| pause.after < at && at <= pause.through.min(pause.until.unwrap_or(at));
         Some(self.pauses.iter().rfind(covers)?.outcome.clone())
     }
 
-    pub(super) fn current_pause(&self) -> Option<Outcome> {
+    pub(super) fn current_pause(&self) -> Option<EntryOutcome> {
         Some(self.pauses.iter().rfind(|pause| pause.through == Timestamp::MAX)?.outcome.clone())
     }
 
@@ -228,7 +228,7 @@ impl TaskRow {
     /// Whether the overview must look at it. A task that has paused itself misses occurrences without any record.
     pub(super) fn needs_attention(&self) -> bool {
         let has_problem = self.latest.as_ref().is_some_and(Entry::is_problem);
-        let is_stopped = matches!(self.current_pause(), Some(Outcome::NotRun(_)));
+        let is_stopped = matches!(self.current_pause(), Some(EntryOutcome::NotRun(_)));
         let may_be_overdue =
             self.deadline.is_some() && !self.open.is_empty() || self.may_be_overdue_unstarted();
         self.deleted_at.is_none() && (has_problem || is_stopped || may_be_overdue || self.late.is_some())

@@ -12,7 +12,7 @@ use super::fold::Fold;
 use super::view::Reader;
 use super::{PROBLEM_LISTED_FOR, START_GRACE};
 use crate::event::{Event, SkipReason};
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::{CancelCause, Holder, Occurrence};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::planted::Bug;
@@ -52,7 +52,7 @@ struct Part {
 }
 
 impl Part {
-    fn of(binding: Option<&Binding>, occurrence: Occurrence) -> Option<Self> {
+    fn of(binding: Option<&ExecutionInputs>, occurrence: Occurrence) -> Option<Self> {
         let Occurrence::Step { run, round, .. } = occurrence else { return None };
         let binding = binding?;
         // The hosts of a rollout also have steps that run elsewhere. Those are skipped with their host.

@@ -17,7 +17,7 @@ pub use self::messages::{
 };
 pub use self::state::{Expectation, Monitor, MonitorRun, MonitorSettings, MonitorState, slug_of};
 
-use crate::task::rules::{Requirement, Rules};
+use crate::task::rules::{Requirement, SchedulingRules};
 use crate::timestamp::Span;
 
 /// The queue that marks a task as a monitor. No worker serves it.
@@ -35,6 +35,6 @@ pub const KEY_DIGESTS_MAX: usize = 16;
 
 /// The grace period of a task that is a monitor; `None` for any other task.
 #[must_use]
-pub fn grace_of(rules: &Rules) -> Option<Span> {
+pub fn grace_of(rules: &SchedulingRules) -> Option<Span> {
     rules.queue_timeout.filter(|_| matches!(&rules.requirement, Requirement::Queue(name) if **name == *QUEUE))
 }

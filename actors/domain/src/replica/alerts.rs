@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use super::security::of;
 use crate::alert::{AlertEvent, AlertFinding, AlertRequest};
@@ -78,7 +78,7 @@ impl Alerts {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The alert rules.
     #[must_use]
     pub fn alerts(&self) -> &Alerts {

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::budget::{RECORD_COST, Work, placement_cost};
 use super::memory_limits::KEPT_REJECTION_BYTES_MAX;
 use super::placement::next_grant;
@@ -18,22 +18,22 @@ use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::{EXECUTIONS_CHOSEN_MAX, GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
 use crate::record::{Record, RecordHeader, StreamLink, version_of};
 use crate::response::{Accepted, CommandResponse, Rejection};
-use crate::start::{BackfillValues, FireKind, Way};
+use crate::start::{BackfillValues, FireKind, StartSource};
 use crate::task::state::Stream;
 use crate::timestamp::{Stamp, Timestamp};
 use crate::workflow::WorkflowRequest;
 
-impl Replica {
+impl ClusterState {
     /// Applies one committed command of the entry at `index` and appends its records to those of the entry.
     ///
     /// Every command has a response. Bytes that are not a command are rejected with [`Rejection::Unreadable`]
-    /// by [`Replica::refuse_unreadable`].
+    /// by [`ClusterState::refuse_unreadable`].
     ///
     /// # Examples
     /// ```
     /// use escapement_domain::command::{Command, Origin, Request};
     /// use escapement_domain::identifier::NodeId;
-    /// use escapement_domain::replica::Replica;
+    /// use escapement_domain::replica::ClusterState;
     /// use escapement_domain::response::Accepted;
     /// use escapement_domain::timestamp::Timestamp;
     ///
@@ -42,7 +42,7 @@ impl Replica {
     ///     origin: Origin::Scheduler,
     ///     request: Request::DrainNode { node: NodeId(2), drained: true },
     /// };
-    /// let mut replica = Replica::default();
+    /// let mut replica = ClusterState::default();
     /// let mut records = Vec::new();
     /// let response = replica.apply(1, &command, &mut records);
     /// assert_eq!(response.outcome, Ok(Accepted::Done));
@@ -111,7 +111,7 @@ impl Replica {
 
 /// The context of one command while it is applied.
 pub(super) struct ApplyContext<'a> {
-    pub(super) replica: &'a mut Replica,
+    pub(super) replica: &'a mut ClusterState,
     index: u64,
     /// The time at which it is applied: never before logged time, except for a clock correction.
     pub(super) at: Timestamp,
@@ -150,7 +150,7 @@ fn unschedulable(pointer: &Arc<str>, detail: &Arc<str>) -> Rejection {
 
 impl<'a> ApplyContext<'a> {
     pub(super) fn new(
-        replica: &'a mut Replica,
+        replica: &'a mut ClusterState,
         index: u64,
         stamp: Stamp,
         client: Option<&'a Client>,
@@ -401,7 +401,7 @@ impl<'a> ApplyContext<'a> {
             Request::PauseTask { task, terms } => self.pause(*task, terms),
             Request::ResumeTask { task } => self.resume(*task),
             Request::DeleteTask { task, expected_version } => self.delete(*task, *expected_version),
-            Request::RunTask { task } => self.run(*task, Way::Manual, &[None]),
+            Request::RunTask { task } => self.run(*task, StartSource::Manual, &[None]),
             Request::ChangeOccurrence { task, at, change } => self.change_occurrence(*task, *at, *change),
             Request::CancelExecution { execution } => self.cancel(*execution),
             Request::RetryExecution(reopening) => self.retry(reopening),
@@ -419,9 +419,13 @@ impl<'a> ApplyContext<'a> {
             Request::AbandonStaged { bulk } => self.abandon_staged(*bulk),
             Request::FireMoved(items) => self.fire_moved(items),
             Request::MissMoved(items) => self.miss_moved(items),
-            Request::Backfill { task, instants, concurrency } => {
-                self.backfill(Way::Backfill, *task, instants, *concurrency, &BackfillValues::default())
-            }
+            Request::Backfill { task, instants, concurrency } => self.backfill(
+                StartSource::Backfill,
+                *task,
+                instants,
+                *concurrency,
+                &BackfillValues::default(),
+            ),
             Request::PublishEvent { name, payload } => self.publish(name, payload),
             Request::CancelBackfill { task, backfill } => self.cancel_backfill(*task, *backfill),
             Request::PutCalendar { name, calendar } => self.put_calendar(name, calendar),
@@ -515,9 +519,11 @@ impl<'a> ApplyContext<'a> {
     fn workflow_request(&mut self, request: &WorkflowRequest) -> Result<Accepted, Rejection> {
         match request {
             WorkflowRequest::Run { task, parameters } => {
-                self.run(*task, Way::Manual, &[Some(parameters.clone())])
+                self.run(*task, StartSource::Manual, &[Some(parameters.clone())])
             }
-            WorkflowRequest::RunMany { task, parameters, .. } => self.run(*task, Way::Bulk, parameters),
+            WorkflowRequest::RunMany { task, parameters, .. } => {
+                self.run(*task, StartSource::Bulk, parameters)
+            }
             WorkflowRequest::Decide(decision) => self.decide_approval(decision),
         }
     }

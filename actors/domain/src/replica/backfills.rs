@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::accounts::{RUN_BYTES, size_of_value};
 use super::apply::{ApplyContext, check_limit};
 use super::budget::Work;
@@ -28,7 +28,7 @@ use crate::limits::{BACKFILL_CONCURRENCY_MAX, BACKFILL_INSTANTS_MAX, BACKFILLS_P
 use crate::planted::Bug;
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
-use crate::start::{BackfillValues, StartEvent, Way};
+use crate::start::{BackfillValues, StartEvent, StartSource};
 use crate::task::parameters;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
@@ -134,12 +134,12 @@ impl CatchUps {
         self.fences.extend(transfer.entries(&source.fences));
     }
 
-    fn way_of(&self, tenant: TenantId, backfill: CommandId) -> Way {
-        if self.running.contains(&(tenant, backfill)) { Way::CatchUp } else { Way::Backfill }
+    fn way_of(&self, tenant: TenantId, backfill: CommandId) -> StartSource {
+        if self.running.contains(&(tenant, backfill)) { StartSource::CatchUp } else { StartSource::Backfill }
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Invalidates the catch-ups of a task that were planned before a record.
     pub(super) fn fence_catch_ups(&mut self, task: TaskId, record: &Record) {
         if self.has_start_rules() {
@@ -267,7 +267,7 @@ impl ApplyContext<'_> {
         if fence.is_some_and(|fence| *fence > as_of) && !Bug::RepeatedCatchUp.is_planted() {
             return Err(Rejection::Overtaken { since: Since });
         }
-        self.backfill(Way::CatchUp, task, instants, concurrency, values)
+        self.backfill(StartSource::CatchUp, task, instants, concurrency, values)
     }
 
     /// The arguments are those of [`StartRequest::MakeUp`](crate::start::StartRequest::MakeUp).
@@ -288,13 +288,13 @@ impl ApplyContext<'_> {
             Some(client) if instants.is_empty() => {
                 Ok(Accepted::Backfill { backfill: client.command, total: 0 })
             }
-            _ => self.backfill(Way::Backfill, task, instants, concurrency, values),
+            _ => self.backfill(StartSource::Backfill, task, instants, concurrency, values),
         }
     }
 
     pub(super) fn backfill(
         &mut self,
-        way: Way,
+        way: StartSource,
         task: TaskId,
         instants: &[Timestamp],
         concurrency: u32,
@@ -307,7 +307,7 @@ impl ApplyContext<'_> {
             BACKFILL_CONCURRENCY_MAX as usize,
         )?;
         let slot = self.own_task(task)?.slot;
-        self.check_start(self.own_task(task)?, Way::Retry, 1)?;
+        self.check_start(self.own_task(task)?, StartSource::Retry, 1)?;
         let backfill = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let running = self.replica.backfills_of(task).count();
         check_limit("backfills of one task at a time", running + 1, BACKFILLS_PER_TASK_MAX)?;
@@ -326,7 +326,7 @@ impl ApplyContext<'_> {
 
         let instants = instants.to_vec();
         self.record(self.tenant, Event::BackfillStarted { slot, task, backfill, instants, concurrency });
-        if way == Way::CatchUp {
+        if way == StartSource::CatchUp {
             self.record(self.tenant, StartEvent::CatchUp(task, backfill).into());
         }
         if *values != BackfillValues::default() {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use super::slots::Slots;
 use super::starts::JobKeys;
@@ -130,7 +130,7 @@ impl Execution {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Lists an execution that is released from the line.
     pub(super) fn leave_line(&mut self, id: ExecutionId) {
         let Some(open) = self.executions.get_mut(&id).filter(|open| open.is_in_line()) else { return };

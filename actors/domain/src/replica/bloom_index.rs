@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::slots::Slots;
 use crate::identifier::TaskId;
-use crate::task::definition::Kind;
+use crate::task::definition::WorkKind;
 use crate::task::state::{Phase, Task};
 use crate::words::Words as _;
 
@@ -16,7 +16,7 @@ use crate::words::Words as _;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BloomQuery {
     phase: Option<Phase>,
-    kind: Option<Kind>,
+    kind: Option<WorkKind>,
     text: u128,
     labels: u32,
     id: Option<IdPart>,
@@ -84,8 +84,8 @@ fn phase_bits(phase: Phase) -> u8 {
     }
 }
 
-fn kind_bits(kind: Kind) -> u8 {
-    let place = Kind::WORDS.iter().position(|(_, known)| *known == kind);
+fn kind_bits(kind: WorkKind) -> u8 {
+    let place = WorkKind::WORDS.iter().position(|(_, known)| *known == kind);
     place.and_then(|place| u8::try_from(place).ok()).unwrap_or(0) << PHASE_BITS
 }
 
@@ -135,7 +135,7 @@ impl BloomQuery {
 
     /// Matches tasks of this kind, if one is given.
     #[must_use]
-    pub fn of_kind(self, kind: Option<Kind>) -> Self {
+    pub fn of_kind(self, kind: Option<WorkKind>) -> Self {
         Self { kind, ..self }
     }
 }
@@ -217,7 +217,7 @@ impl Block {
             return true;
         };
         let in_phase = |phase: Phase| sort & ((1 << PHASE_BITS) - 1) == phase_bits(phase);
-        let of_kind = |kind: Kind| sort >> PHASE_BITS << PHASE_BITS == kind_bits(kind);
+        let of_kind = |kind: WorkKind| sort >> PHASE_BITS << PHASE_BITS == kind_bits(kind);
         text & query.text == query.text
             && labels & query.labels == query.labels
             && query.phase.is_none_or(in_phase)

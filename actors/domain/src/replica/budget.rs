@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::capability::Capability;
 use crate::event::Event;
@@ -17,7 +17,7 @@ use crate::identifier::TenantId;
 use crate::json::Tokens;
 use crate::limits::{DEFAULT_TOKENS_PER_COMMAND_MAX, UNMETERED_DEFINITION_BYTES_MAX, WORK_PER_ENTRY_MAX};
 use crate::response::Rejection;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::state::Task;
 
 /// The cost of hashing and applying a record, besides its bytes.
@@ -34,7 +34,7 @@ const ROTATION: u64 = 1_000_003;
 /// A kind of work with its own budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Work {
-    /// Fires, timers, manual starts and retries of [large](Replica::meters_starts_of) tasks.
+    /// Fires, timers, manual starts and retries of [large](ClusterState::meters_starts_of) tasks.
     Starts,
     /// Those of all other tasks.
     SmallStarts,
@@ -105,7 +105,7 @@ impl Budget {
 }
 
 /// The cost of comparing the limits that an execution claims, and of searching its hosts.
-pub(super) fn placement_cost(rules: &Rules) -> usize {
+pub(super) fn placement_cost(rules: &SchedulingRules) -> usize {
     let selector = rules.requirement.host().and_then(|needs| needs.selector.as_ref());
     let of_hosts = selector.map_or(0, |it| VISIT_COST * it.names.len() + HOST_LABEL_COST * it.labels.len());
     of_hosts + rules.claims.heap()
@@ -125,7 +125,7 @@ impl Task {
     }
 }
 
-impl Replica {
+impl ClusterState {
     pub(super) fn is_metered(&self) -> bool {
         self.supports(Capability::Metering)
     }

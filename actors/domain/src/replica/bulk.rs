@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::accounts::TASK_BYTES;
 use super::apply::ApplyContext;
 use super::evolve::not_handled;
@@ -17,7 +17,7 @@ use crate::identifier::{CommandId, TaskId, TenantId};
 use crate::limits::{BULK_TASKS_MAX, CREATES_PER_COMMAND_MAX, TASKS_MAX};
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::timestamp::Timestamp;
 
 /// The parts of one bulk.
@@ -71,10 +71,14 @@ impl Bulk {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Counts the matching tasks of a tenant's committed bulks that are not yet created. The resources they
     /// refer to must not be deleted.
-    pub(super) fn count_pending_tasks(&self, tenant: TenantId, predicate: impl Fn(&Rules) -> bool) -> u64 {
+    pub(super) fn count_pending_tasks(
+        &self,
+        tenant: TenantId,
+        predicate: impl Fn(&SchedulingRules) -> bool,
+    ) -> u64 {
         self.pending_tasks(tenant).filter(|task| predicate(&task.rules)).count() as u64
     }
 

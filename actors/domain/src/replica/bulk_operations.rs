@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::bulk_operation::{
     BATCH_MAX, BatchOutcome, BulkAction, BulkEnd, BulkEvent, BulkOperation, BulkRequest, BulkStep, ENDED_MAX,
@@ -14,12 +14,12 @@ use crate::identifier::{CommandId, ExecutionId, TenantId};
 use crate::planted::Bug;
 use crate::record::RecordHeader;
 use crate::response::{Accepted, Rejection};
-use crate::start::Way;
+use crate::start::StartSource;
 
 /// Every tenant's operations. The ended ones are in the order of their ends.
 pub(super) type BulkOperations = Vec<(TenantId, Arc<BulkOperation>)>;
 
-impl Replica {
+impl ClusterState {
     /// The running and the latest ended bulk operations of all tenants.
     #[must_use]
     pub fn bulk_operations(&self) -> &[(TenantId, Arc<BulkOperation>)] {
@@ -136,7 +136,8 @@ impl ApplyContext<'_> {
         for step in steps {
             if let BulkStep::Retry(reopening) = step
                 && let Ok(task) = self.own_task(reopening.task)
-                && let Err(overdue @ Rejection::Overdue { .. }) = self.check_start(task, Way::Retry, 1)
+                && let Err(overdue @ Rejection::Overdue { .. }) =
+                    self.check_start(task, StartSource::Retry, 1)
             {
                 return Err(overdue);
             }

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use super::Replica;
+use super::ClusterState;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::TenantId;
 use crate::limits::CHAIN_TASKS_MAX;
@@ -20,7 +20,7 @@ pub(super) fn dated_time(occurrence: Occurrence, scheduled_at: Timestamp) -> Tim
     if let Occurrence::Moved(original) = occurrence { original } else { scheduled_at }
 }
 
-impl Replica {
+impl ClusterState {
     /// The definition whose trigger gives a task's runs their zone and business days: its own, or that of its first predecessor.
     #[must_use]
     pub fn dating_definition<'a>(&self, tenant: TenantId, own: &'a Definition) -> Cow<'a, Definition> {

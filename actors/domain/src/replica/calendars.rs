@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use super::users::UsageCounts;
 use crate::capability::Capability;
@@ -130,7 +130,7 @@ impl Calendars {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The calendars.
     #[must_use]
     pub fn calendars(&self) -> &Calendars {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use super::budget::VISIT_COST;
 use super::placement::ConcurrencyLimit;
@@ -20,7 +20,7 @@ use crate::identifier::{TaskId, TenantId};
 use crate::limits::CALL_DEPTH_MAX;
 use crate::planted::Bug;
 use crate::response::Rejection;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::workflow::WorkflowRejection;
@@ -42,11 +42,11 @@ impl Callers {
         callers
     }
 
-    pub(super) fn add(&mut self, (tenant, task): (TenantId, TaskId), rules: &Rules) {
+    pub(super) fn add(&mut self, (tenant, task): (TenantId, TaskId), rules: &SchedulingRules) {
         self.0.extend(rules.calls.iter().map(|called| (((tenant, *called), task), ())));
     }
 
-    pub(super) fn remove(&mut self, (tenant, task): (TenantId, TaskId), rules: &Rules) {
+    pub(super) fn remove(&mut self, (tenant, task): (TenantId, TaskId), rules: &SchedulingRules) {
         for called in &rules.calls {
             self.0.remove(&((tenant, *called), task));
         }
@@ -62,7 +62,7 @@ impl Callers {
 /// Who last changed when a task runs, what it calls or with which values. Without an entry, it is the task's owner.
 pub(super) type CallAuthors = Counted<TaskKey, Arc<str>>;
 
-impl Replica {
+impl ClusterState {
     /// Notes who gives a task a definition with calls.
     pub(super) fn note_call_author(&mut self, slot: u32, definition: &Sealed, actor: &Arc<str>) {
         let Some(task) = self.tasks.get(slot).filter(|_| self.has_start_rules()) else { return };
@@ -108,10 +108,10 @@ impl Replica {
     /// The rules of a called execution or of a step of `whole`, without the pools and labels that its callers hold for it.
     pub(super) fn without_shared_claims(
         &self,
-        rules: Arc<Rules>,
+        rules: Arc<SchedulingRules>,
         caller: &Caller,
         whole: Option<&Execution>,
-    ) -> Arc<Rules> {
+    ) -> Arc<SchedulingRules> {
         let Some(mut own) = rules.claims.as_deref().filter(|_| !Bug::UnsharedPool.is_planted()).cloned()
         else {
             return rules;
@@ -123,7 +123,7 @@ impl Replica {
                 *share > 0
             });
         }
-        Arc::new(Rules { claims: Some(Arc::new(own)), ..(*rules).clone() })
+        Arc::new(SchedulingRules { claims: Some(Arc::new(own)), ..(*rules).clone() })
     }
 }
 
@@ -150,7 +150,12 @@ impl ApplyContext<'_> {
     }
 
     /// Rejects calls of missing tasks, cycles, and calls that are nested too deeply.
-    pub(super) fn check_calls(&self, tenant: TenantId, task: TaskId, rules: &Rules) -> Result<(), Rejection> {
+    pub(super) fn check_calls(
+        &self,
+        tenant: TenantId,
+        task: TaskId,
+        rules: &SchedulingRules,
+    ) -> Result<(), Rejection> {
         if rules.calls.is_empty() {
             return Ok(());
         }

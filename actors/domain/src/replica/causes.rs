@@ -1,13 +1,13 @@
 //! The cause of an execution, as the JSON document from which it takes its inputs.
 
-use super::Replica;
+use super::ClusterState;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::json::quoted;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::timestamp::Timestamp;
 
-impl Replica {
+impl ClusterState {
     /// The cause of an open execution as JSON text; `None` if it has none, as for a manual start.
     #[must_use]
     pub fn cause_of(&self, execution: &Execution) -> Option<String> {
@@ -26,7 +26,7 @@ impl Replica {
     pub(super) fn cause_of_occurrence(
         &self,
         task: TaskId,
-        rules: &Rules,
+        rules: &SchedulingRules,
         execution: ExecutionId,
         occurrence: Occurrence,
     ) -> Option<String> {

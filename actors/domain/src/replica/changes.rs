@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use crate::capability::Capability;
 use crate::change::{ChangeEvent, Lineage, Saved, SavedTask, Subject};
@@ -17,7 +17,7 @@ use crate::response::Rejection;
 use crate::start::StartEvent;
 use crate::task::state::{Override, PauseTerms, Task};
 
-impl Replica {
+impl ClusterState {
     /// The current value of a task or setting.
     #[must_use]
     pub fn saved(&self, tenant: TenantId, subject: &Subject) -> Option<Saved> {

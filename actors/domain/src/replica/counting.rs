@@ -2,7 +2,7 @@
 //!
 //! Invariant: of two requests that have both found an occurrence without a closure, only the first is accepted.
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use crate::capability::Capability;
 use crate::codec::Since;
@@ -20,7 +20,7 @@ use crate::task::rules::Timing;
 use crate::task::state::Task;
 use crate::timestamp::Timestamp;
 
-/// The key under which `Replica::reopened` has the latest claim on an occurrence. No command has this id.
+/// The key under which `ClusterState::reopened` has the latest claim on an occurrence. No command has this id.
 fn claim_of(task: TaskId, at: Timestamp) -> ExecutionId {
     ExecutionId::of(task, Occurrence::Backfill { backfill: CommandId(0), instant: at }, at)
 }
@@ -30,7 +30,7 @@ fn claimed_time(role: RunRole, occurrence: Occurrence, scheduled_at: Timestamp) 
     role.occurrence_time(occurrence, scheduled_at).map(|_| scheduled_at)
 }
 
-impl Replica {
+impl ClusterState {
     /// Whether the start of a run must have its dates. See [`RunRole::dates`].
     fn records_dates(&self, task: &Task, dates: RunDates, scheduled_at: Timestamp) -> bool {
         let is_needed = dates != Day::in_utc(scheduled_at).into()

@@ -13,14 +13,14 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::counting::RunRole;
 use crate::deadline::{Deadline, DeadlineCheck, DeadlineEvent, DeadlineRule, Progress, Watch};
 use crate::event::{Event, SkipReason};
-use crate::execution::binding::{Binding, StartOptions};
+use crate::execution::binding::{ExecutionInputs, StartOptions};
 use crate::execution::state::{Occurrence, Status};
 use crate::footprint::{Counted, account, footprint};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
@@ -278,7 +278,7 @@ impl Deadlines {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The deadlines of all tasks.
     #[must_use]
     pub fn deadlines(&self) -> &Deadlines {
@@ -419,7 +419,7 @@ impl Replica {
     }
 
     /// Whether a call has the past scheduled time of a backfill.
-    pub(super) fn is_called_by_backfill(&self, binding: &Binding) -> bool {
+    pub(super) fn is_called_by_backfill(&self, binding: &ExecutionInputs) -> bool {
         self.has_start_rules()
             && self.callers_from(binding.caller.as_deref()).any(|run| {
                 matches!(run.occurrence, Occurrence::Backfill { .. })

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::accounts::bytes_of_task;
 use super::corrections::same_trigger;
 use super::window::{CommandTimes, Window};
-use super::{Replica, Tenant};
+use super::{ClusterState, Tenant};
 use crate::capability::Capability;
-use crate::command::Change;
+use crate::command::OccurrenceOverride;
 use crate::event::PlacementEvent;
 use crate::event::{Event, PauseCause};
 use crate::execution::state::{Occurrence, Status};
@@ -16,18 +16,18 @@ use crate::identifier::TenantId;
 use crate::planted::Bug;
 use crate::record::{ChainHead, Record};
 use crate::sparse_box::SparseBox;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::task::state::{LastExecution, Override, Stream, Task};
 use crate::timestamp::Timestamp;
 
-impl Replica {
+impl ClusterState {
     /// Applies a record to the state. Records must arrive in the order in which they were created.
     pub fn evolve(&mut self, record: &Record) {
         self.evolve_in(None, record);
     }
 
-    /// As [`Replica::evolve`], for a caller that may know the slot of the record's task.
+    /// As [`ClusterState::evolve`], for a caller that may know the slot of the record's task.
     pub(super) fn evolve_in(&mut self, slot: Option<u32>, record: &Record) {
         let header = &record.header;
         if let Some(tenant) = self.tenants.get_mut(header.tenant.0 as usize) {
@@ -288,18 +288,22 @@ impl Replica {
     }
 
     /// Registers the calendars and pools that the rules use, and interns the rules.
-    pub(super) fn register_rules(&mut self, tenant: TenantId, rules: &Rules) -> Arc<Rules> {
+    pub(super) fn register_rules(
+        &mut self,
+        tenant: TenantId,
+        rules: &SchedulingRules,
+    ) -> Arc<SchedulingRules> {
         self.register_interned_rules(tenant, rules);
         self.interned.rules(rules)
     }
 
-    pub(super) fn register_interned_rules(&mut self, tenant: TenantId, rules: &Rules) {
+    pub(super) fn register_interned_rules(&mut self, tenant: TenantId, rules: &SchedulingRules) {
         self.calendars.name(tenant, &rules.calendars);
         self.pool_users.add(tenant, rules.pools());
     }
 
     /// Unregisters the calendars and pools that the rules use.
-    pub(super) fn unregister_rules(&mut self, tenant: TenantId, rules: &Rules) {
+    pub(super) fn unregister_rules(&mut self, tenant: TenantId, rules: &SchedulingRules) {
         self.calendars.release_names(tenant, &rules.calendars);
         self.pool_users.release(tenant, rules.pools());
     }
@@ -347,11 +351,14 @@ impl Replica {
                 let Some(task) = self.tasks.get_mut(*slot) else { return };
                 let passed = *at <= task.settled;
                 task.change_overrides(|overrides| match change {
-                    Change::Skip if !passed => overrides.insert(*at, Override::Skip),
-                    Change::Move { to } => overrides.insert(*at, Override::Move { to: *to, done: false }),
-                    Change::Skip | Change::Restore => overrides.remove(at),
+                    OccurrenceOverride::Skip if !passed => overrides.insert(*at, Override::Skip),
+                    OccurrenceOverride::Move { to } => {
+                        overrides.insert(*at, Override::Move { to: *to, done: false })
+                    }
+                    OccurrenceOverride::Skip | OccurrenceOverride::Restore => overrides.remove(at),
                 });
-                if matches!(change, Change::Move { .. }) && Capability::DeferredRequesters.is_in(self.format)
+                if matches!(change, OccurrenceOverride::Move { .. })
+                    && Capability::DeferredRequesters.is_in(self.format)
                 {
                     let actor = record.header.actor.clone();
                     task.activity.change(|activity| activity.moved_by.change(|all| all.insert(*at, actor)));
@@ -418,7 +425,7 @@ impl Replica {
     }
 }
 
-/// [`Replica::evolve`] dispatches every event. An event sent to the wrong handler would otherwise be dropped
+/// [`ClusterState::evolve`] dispatches every event. An event sent to the wrong handler would otherwise be dropped
 /// silently.
 pub(super) fn not_handled(event: &Event) {
     debug_assert!(false, "{} has no handler", event.name());

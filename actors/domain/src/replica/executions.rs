@@ -1,6 +1,6 @@
 //! Commands on executions: cancel, manual retry, timers and attempt results.
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::capability::Capability;
 use crate::codec::Since;
@@ -13,11 +13,11 @@ use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::{RESULTS_PER_COMMAND_MAX, WAITS_PER_COMMAND_MAX};
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
-use crate::start::Way;
+use crate::start::StartSource;
 use crate::task::rules::Requirement;
 use crate::workflow::WorkflowRejection;
 
-impl Replica {
+impl ClusterState {
     /// Puts an open execution back into the queue.
     pub(super) fn evolve_requeue(&mut self, record: &Record, execution: ExecutionId, cause: RequeueCause) {
         // A revoked attempt keeps its turn, so it goes to the head of its priority.
@@ -75,7 +75,7 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn reopen(&mut self, reopening: &Reopening) -> Result<Accepted, Rejection> {
-        self.check_start(self.own_task(reopening.task)?, Way::Retry, 1)?;
+        self.check_start(self.own_task(reopening.task)?, StartSource::Retry, 1)?;
         let id = reopening.execution;
         if let Some(open) = self.replica.executions.get(&id) {
             return Err(Rejection::WrongStatus { status: open.status() });

@@ -1,6 +1,6 @@
 //! Deletes finished tasks with `delete_after`.
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::event::Event;
 use crate::limits::CHANGES_PER_COMMAND_MAX;
@@ -8,7 +8,7 @@ use crate::response::{Accepted, Rejection};
 use crate::task::state::{Phase, Task};
 use crate::timestamp::Timestamp;
 
-impl Replica {
+impl ClusterState {
     /// When a task is deleted. `None` if it has no `delete_after`, may still run, or another task waits for it.
     #[must_use]
     pub fn expiry_of(&self, task: &Task) -> Option<Timestamp> {

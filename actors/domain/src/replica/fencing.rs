@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use super::shards::Transfer;
 use crate::capability::Capability;
@@ -80,7 +80,7 @@ impl Restores {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The fencing token that the record with this sequence has, or would have if it granted an attempt.
     #[must_use]
     pub fn token_at(&self, tenant: TenantId, sequence: u64) -> u64 {

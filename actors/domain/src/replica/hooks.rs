@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use super::security::of;
 use crate::codec::Since;
@@ -133,7 +133,7 @@ impl Hooks {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The hooks.
     #[must_use]
     pub fn hooks(&self) -> &Hooks {

@@ -9,8 +9,8 @@ use crate::codec::Since;
 use crate::event::Event;
 use crate::identifier::TenantId;
 use crate::incident::{
-    Acknowledgement, Detail, Incident, IncidentEvent, IncidentRequest, Kind, Log, Outcome, Policy, Selection,
-    Signal, Subject, Tracker,
+    Acknowledgement, Detail, Incident, IncidentEvent, IncidentKind, IncidentRequest, Log, MessageOutcome,
+    Policy, Selection, Signal, Subject, Tracker,
 };
 use crate::limits::{NOTIFICATIONS_DUE_PER_COMMAND_MAX, SIGNALS_PER_COMMAND_MAX};
 use crate::notification::NotificationEvent;
@@ -69,7 +69,7 @@ impl ApplyContext<'_> {
                         self.decide_incidents(tenant, name, |tracker, _| tracker.observe_cause(signal));
                         // The report of a new cause replaces the reminder.
                         if let Signal::Problem { subject, is_worse, .. } = &mut own {
-                            *is_worse &= subject.kind != Kind::Failure;
+                            *is_worse &= subject.kind != IncidentKind::Failure;
                         }
                     }
                     self.decide_incidents(tenant, name, |tracker, now| tracker.observe(&own, now));
@@ -88,7 +88,7 @@ impl ApplyContext<'_> {
             }
             IncidentRequest::Report { destination, message, outcome } => {
                 let events = tracker.report(destination, *message, outcome);
-                if let (Outcome::Retrying(error), false) = (outcome, events.is_empty()) {
+                if let (MessageOutcome::Retrying(error), false) = (outcome, events.is_empty()) {
                     let delayed =
                         NotificationEvent::Delayed { name: name.clone(), error: error.clone(), since: Since };
                     self.record(tenant, Event::Notification(delayed));
@@ -127,7 +127,7 @@ impl ApplyContext<'_> {
         };
         let rules = &task.rules;
         let has_jobs = matches!(rules.requirement, Requirement::Queue(_)) && rules.overlap == Overlap::Allow;
-        subject.kind == Kind::Failure
+        subject.kind == IncidentKind::Failure
             && rules.timing == Timing::Unscheduled
             && rules.after.is_none()
             && (has_jobs || rules.has_timers)
@@ -208,7 +208,7 @@ impl ApplyContext<'_> {
                 is_deferred: false,
                 is_adopted: streak.told_at.is_some(),
             };
-            let subject = Subject::of_task(*id, Kind::Failure);
+            let subject = Subject::of_task(*id, IncidentKind::Failure);
             let end = Detail { event: "TaskDeleted".into(), ..incident.detail.clone() };
             events.push(IncidentEvent::Adopted { subject: subject.clone(), incident: Box::new(incident) });
             if task.is_none() {

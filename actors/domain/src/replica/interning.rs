@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use crate::task::claims::Claims;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::state::Task;
 
 /// Cache entries per value type; at least as many as a cluster usually has kinds of tasks.
@@ -20,7 +20,7 @@ const CACHE_ENTRIES: usize = 4_096;
 pub(super) struct Interned {
     owners: InternCache<str>,
     claims: InternCache<Claims>,
-    rules: InternCache<Rules>,
+    rules: InternCache<SchedulingRules>,
 }
 
 impl Interned {
@@ -36,7 +36,7 @@ impl Interned {
     }
 
     /// Interns rules. If they are new, their claims may still be shared.
-    pub(super) fn rules(&mut self, rules: &Rules) -> Arc<Rules> {
+    pub(super) fn rules(&mut self, rules: &SchedulingRules) -> Arc<SchedulingRules> {
         let claims = &mut self.claims;
         self.rules.share(rules, || {
             let mut rules = rules.clone();

@@ -1,6 +1,6 @@
 //! What the schedules of a run's first task say about the run. This reads time zone data, so no command may depend on it.
 
-use super::Replica;
+use super::ClusterState;
 use super::business_dates::dated_time;
 use crate::day::Day;
 use crate::execution::state::Execution;
@@ -11,7 +11,7 @@ use crate::task::rules::Timing;
 use crate::task::state::Task;
 use crate::timestamp::Timestamp;
 
-impl Replica {
+impl ClusterState {
     /// The timetables of a task, or of the tasks that begin its chains.
     fn first_timetables(&self, tenant: TenantId, task: TaskId) -> impl Iterator<Item = Timetable> {
         let roots = self.roots_of(tenant, task).into_iter();

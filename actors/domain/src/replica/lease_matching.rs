@@ -12,7 +12,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use crate::capability::Capability;
 use crate::execution::state::{Execution, Holder, Stage};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
@@ -116,7 +116,7 @@ pub(super) enum Isolation {
     SetAside,
 }
 
-impl Replica {
+impl ClusterState {
     /// Whether a job was lost so often that it needs a worker for itself.
     #[must_use]
     pub fn runs_alone(&self, open: &Execution) -> bool {

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use super::budget::Work;
 use super::lease_matching::{Isolation, worker_of};
@@ -39,7 +39,7 @@ const RETURN_DELAY_MAX: Span = Span::minutes(1);
 /// How long a job that runs alone lets others pass before workers drain for it again.
 const ISOLATION_DELAY: Span = Span::minutes(1);
 
-impl Replica {
+impl ClusterState {
     /// Whether a leased attempt is kept after its timeout, because its retry or the next execution would otherwise run beside it.
     #[must_use]
     pub fn outlasts_timeout(&self, open: &Execution) -> bool {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use super::security::of;
 use crate::codec::Since;
@@ -81,7 +81,7 @@ impl LegalHolds {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The legal holds.
     #[must_use]
     pub fn legal_holds(&self) -> &LegalHolds {

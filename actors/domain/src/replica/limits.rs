@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use super::placement::{BreakerState, ConcurrencyLimit};
 use crate::capability::Capability;
@@ -13,9 +13,9 @@ use crate::limits::{LIMITS_MAX, PAUSED_QUEUES_MAX, POOLS_MAX, RESOURCES_PER_TASK
 use crate::rate::Rate;
 use crate::record::Record;
 use crate::response::{Accepted, Rejection};
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 
-impl Replica {
+impl ClusterState {
     /// How many tasks use a pool.
     #[must_use]
     pub fn pool_users(&self, tenant: TenantId, name: &str) -> u64 {
@@ -123,7 +123,7 @@ impl ApplyContext<'_> {
             });
         }
         if let ConcurrencyLimit::Pool(name) = gate {
-            let names_it = |rules: &Rules| rules.pools().any(|pool| pool == name);
+            let names_it = |rules: &SchedulingRules| rules.pools().any(|pool| pool == name);
             let promised = self.replica.count_pending_tasks(self.tenant, names_it);
             match self.replica.pool_users(self.tenant, name) + promised {
                 0 => {}
@@ -135,7 +135,7 @@ impl ApplyContext<'_> {
     }
 
     /// Rejects a task that requests a missing pool, or more than a pool's capacity.
-    pub(super) fn check_pools(&self, tenant: TenantId, rules: &Rules) -> Result<(), Rejection> {
+    pub(super) fn check_pools(&self, tenant: TenantId, rules: &SchedulingRules) -> Result<(), Rejection> {
         let own = rules.claims.iter().flat_map(|claims| &claims.resources);
         if own.clone().count() > RESOURCES_PER_TASK_MAX {
             let limit = RESOURCES_PER_TASK_MAX as u64;

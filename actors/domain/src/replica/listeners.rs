@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::footprint::{Counted, account};
 use crate::identifier::{TaskId, TenantId};
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::state::Task;
 
 /// The tasks that listen, with their slots, by tenant and by the name of the event.
@@ -37,7 +37,7 @@ impl Listeners {
     }
 
     /// Removes a task that listened under these rules.
-    pub(super) fn remove(&mut self, tenant: TenantId, task: TaskId, rules: &Rules) {
+    pub(super) fn remove(&mut self, tenant: TenantId, task: TaskId, rules: &SchedulingRules) {
         let Some(listens) = &rules.listens else { return };
         for listening in listens.all() {
             let key = (tenant, listening.name.clone());

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use crate::capability::Capability;
 use crate::codec::{self, Since};
@@ -84,7 +84,7 @@ fn share(bytes: u64, percent: u64) -> u64 {
     bytes.saturating_mul(percent) / 100
 }
 
-impl Replica {
+impl ClusterState {
     /// The memory settings that an operator has chosen.
     #[must_use]
     pub fn memory_settings(&self) -> MemorySettings {
@@ -146,13 +146,13 @@ impl Replica {
         self.enforced_pressure(tenant, FULL_PERCENT)
     }
 
-    /// As [`Replica::full_account`], from 80 % of a limit, whether or not that is enforced.
+    /// As [`ClusterState::full_account`], from 80 % of a limit, whether or not that is enforced.
     #[must_use]
     pub fn high_account(&self, tenant: Option<TenantId>) -> Option<MemoryPressure> {
         self.pressure(tenant, HIGH_PERCENT)
     }
 
-    /// As [`Replica::high_account`], and until a reported account has recovered.
+    /// As [`ClusterState::high_account`], and until a reported account has recovered.
     #[must_use]
     pub fn reported_pressure(&self, tenant: TenantId) -> Option<MemoryPressure> {
         let is_reported = self.memory.high.contains(&tenant);

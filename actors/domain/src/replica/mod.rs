@@ -1,11 +1,11 @@
 //! The replicated state: every tenant, task, open execution and worker, and the only way to change it.
 //!
-//! [`Replica::apply`] turns a committed command into records. It decides step by step on the current state;
+//! [`ClusterState::apply`] turns a committed command into records. It decides step by step on the current state;
 //! each event is hash-chained and applied immediately, so later decisions see it. After every command, all
 //! possible attempts are granted.
 //!
 //! Invariants: state changes only through records, so a fold over all tenants' records in (log index,
-//! ordinal) order gives the same state. The work of one entry is [bounded](budget), and [`Replica::left_over`]
+//! ordinal) order gives the same state. The work of one entry is [bounded](budget), and [`ClusterState::left_over`]
 //! reports a remainder.
 //!
 //! Does not contain: side effects. Nothing is started, sent or stored here.
@@ -163,7 +163,7 @@ const SORTED_CANDIDATES_MAX: usize = 32_768;
 
 /// The replicated state.
 #[derive(Clone, Debug)]
-pub struct Replica {
+pub struct ClusterState {
     logged: Timestamp,
     tenants: Vec<Tenant>,
     tenant_numbers: BTreeMap<Arc<str>, TenantId>,
@@ -219,7 +219,7 @@ pub struct Replica {
     monitors: Monitors,
     /// The configuration that each node reported.
     settings: BTreeMap<NodeId, Settings>,
-    /// See [`Replica::node_lease`]; `None` until it is first changed.
+    /// See [`ClusterState::node_lease`]; `None` until it is first changed.
     node_lease: Option<Span>,
     quotas: Quotas,
     accounts: accounts::Accounts,
@@ -241,7 +241,7 @@ pub struct Tenant {
     pub head: ChainHead,
 }
 
-impl Default for Replica {
+impl Default for ClusterState {
     fn default() -> Self {
         let cluster = Tenant { name: CLUSTER_TENANT.into(), head: ChainHead::default() };
         Self {
@@ -305,7 +305,7 @@ impl Default for Replica {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// A copy. `clone` is compiled again in every crate that calls it, together with that of about 120 kinds of maps.
     #[inline(never)]
     #[must_use]

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Replica;
+use super::ClusterState;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::identifier::{TaskId, TenantId};
@@ -18,7 +18,7 @@ fn name_in(definition: &Sealed) -> Option<&str> {
     Some(definition.header().ok()?.name)
 }
 
-impl Replica {
+impl ClusterState {
     /// The tasks of a tenant that have this name. Only an older format can have created several.
     pub fn tasks_named<'a>(&'a self, tenant: TenantId, name: &'a str) -> impl Iterator<Item = &'a Task> {
         let candidates = self.name_index.candidates(tenant, name).filter_map(|slot| self.tasks.get(slot));
@@ -44,7 +44,7 @@ impl<'c> NameCheck<'c> {
     /// Prepares the check of these definitions. A committed bulk cannot fail any more, so its names are taken even
     /// before its tasks are created.
     pub(super) fn new(
-        replica: &Replica,
+        replica: &ClusterState,
         tenant: TenantId,
         definitions: impl IntoIterator<Item = &'c Sealed>,
     ) -> Self {
@@ -68,7 +68,7 @@ impl<'c> NameCheck<'c> {
     /// Rejects a definition whose name is new to its task and belongs to another.
     pub(super) fn check(
         &self,
-        replica: &Replica,
+        replica: &ClusterState,
         task: TaskId,
         definition: &Sealed,
     ) -> Result<(), Rejection> {
@@ -92,7 +92,7 @@ impl<'c> NameCheck<'c> {
     /// As [`NameCheck::check`], for a command that is checked before any of its tasks is stored. The name is then taken.
     pub(super) fn claim(
         &mut self,
-        replica: &Replica,
+        replica: &ClusterState,
         task: TaskId,
         definition: &'c Sealed,
     ) -> Result<(), Rejection> {

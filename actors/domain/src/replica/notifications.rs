@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chrono_tz::Tz;
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use super::security::of;
 use crate::codec::Since;
@@ -184,7 +184,7 @@ impl StoredNotification {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The notifications.
     #[must_use]
     pub fn notifications(&self) -> &Notifications {

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::evolve::not_handled;
 use crate::capability::Capability;
 use crate::event::Event;
-use crate::execution::binding::{Binding, StartOptions};
+use crate::execution::binding::{ExecutionInputs, StartOptions};
 use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::record::Record;
 use crate::task::decide::OpenExecutions;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 
@@ -19,7 +19,7 @@ use crate::task::state::Task;
 struct Source {
     task: TaskId,
     version: u32,
-    rules: Arc<Rules>,
+    rules: Arc<SchedulingRules>,
     definition: Sealed,
 }
 
@@ -34,7 +34,7 @@ pub(super) fn share_names(execution: &mut Execution, others: &OpenExecutions) {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Gives the next number to a run that an event creates.
     pub(super) fn number_run(&self, task: &Task, event: &mut Event) {
         if let Event::TaskScheduled { execution, number, binding, .. } = event
@@ -107,7 +107,7 @@ impl Replica {
             retry_items: binding.as_ref().and_then(|binding| binding.retry_items.clone()),
             cause: None,
             requested_by: whole.as_ref().map_or(actor, |whole| whole.requested_by.clone()),
-            binding: binding.as_ref().map(Binding::without_large_item),
+            binding: binding.as_ref().map(ExecutionInputs::without_large_item),
         };
         match &record.event {
             Event::TaskScheduled { held: true, .. } => execution.stage = Stage::Held,
@@ -140,10 +140,10 @@ impl Replica {
     /// The rules of an execution, without what its caller holds and narrowed to its hosts. `whole` is the run of a step.
     pub(super) fn rules_of_start(
         &self,
-        rules: Arc<Rules>,
-        binding: Option<&Binding>,
+        rules: Arc<SchedulingRules>,
+        binding: Option<&ExecutionInputs>,
         whole: Option<&Execution>,
-    ) -> Arc<Rules> {
+    ) -> Arc<SchedulingRules> {
         let caller = match whole {
             Some(whole) => whole.caller(),
             None => binding.and_then(|binding| binding.caller.as_deref()),
@@ -162,7 +162,7 @@ impl Replica {
         &self,
         whole: &Execution,
         occurrence: Occurrence,
-        binding: Option<&Binding>,
+        binding: Option<&ExecutionInputs>,
     ) -> Option<Source> {
         let Occurrence::Step { step, .. } = occurrence else { return None };
         let run = self.workflow_run(whole.id)?;
@@ -185,7 +185,11 @@ impl Replica {
     /// Adds an execution to its task. A resumed workflow keeps the definition that it had.
     fn open_in_task(&mut self, slot: u32, id: ExecutionId, is_listed: bool) -> Option<Source> {
         let resumed = self.workflow_run(id).and_then(|run| {
-            Some((run.version, Rules::of(&run.definition.open_definition().ok()?), run.definition.clone()))
+            Some((
+                run.version,
+                SchedulingRules::of(&run.definition.open_definition().ok()?),
+                run.definition.clone(),
+            ))
         });
         let task = self.tasks.get_mut(slot)?;
         if is_listed {

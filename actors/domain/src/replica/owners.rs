@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use crate::capability::Capability;
 use crate::codec::Since;
@@ -78,7 +78,7 @@ impl ApplyContext<'_> {
     }
 }
 
-impl Replica {
+impl ClusterState {
     pub(super) fn set_owner(&mut self, tenant: TenantId, task: TaskId, owner: &Arc<str>) {
         let owner = self.interned.owner(owner);
         if let Some(task) = self.index.get(tenant, task).and_then(|slot| self.tasks.get_mut(slot)) {

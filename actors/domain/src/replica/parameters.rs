@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::budget::JSON_BYTE_COST;
 use super::run_references::{RunIdentity, fill_defaults};
 use crate::braces;
@@ -12,7 +12,7 @@ use crate::capability::Capability;
 use crate::command::Client;
 use crate::counting::{RunKind, RunRole, Values, overrides};
 use crate::event::Event;
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::Occurrence;
 use crate::json::{Alteration, Json};
 use crate::task::definition::Definition;
@@ -30,7 +30,7 @@ pub(super) fn title_of(title: &str, values: &Sealed, run: Option<Json>) -> Arc<s
     template::title(title, &Json::Object(document)).into()
 }
 
-impl Replica {
+impl ClusterState {
     /// Completes the values in an event of a task with parameters. Values that it already has are kept.
     /// A workflow also gets its requesters, of which `client` is one. Returns the units of work.
     pub(super) fn bind_parameters(&self, task: &Task, client: Option<&Client>, event: &mut Event) -> usize {
@@ -103,7 +103,7 @@ impl Replica {
         let (values, bytes) = parameters::values_and_cost(&parameters, given.as_ref(), &cause);
         let timer = binding.as_ref().and_then(|binding| binding.timer.clone());
         // Older formats keep only those who have joined a job, and the one who has asked for a rerun.
-        let is_kept = |given: &&Binding| {
+        let is_kept = |given: &&ExecutionInputs| {
             self.supports(Capability::KeptRequesters) || given.options.key.is_some() || role.is_again
         };
         let requesters = if task.rules.is_workflow() || resumed.is_some() {
@@ -136,7 +136,7 @@ impl Replica {
         {
             options.change(|options| options.given_defaults = Some(names));
         }
-        *binding = Some(Arc::new(Binding {
+        *binding = Some(Arc::new(ExecutionInputs {
             options,
             parameters: Some(values),
             requesters,
@@ -145,7 +145,7 @@ impl Replica {
             title,
             caller,
             kind,
-            ..Binding::default()
+            ..ExecutionInputs::default()
         }));
         work + JSON_BYTE_COST * bytes
     }

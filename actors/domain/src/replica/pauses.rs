@@ -1,6 +1,6 @@
 //! Pausing tasks: manually, until a given time, or after repeated failures.
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::capability::Capability;
 use crate::event::{Event, PauseCause};
@@ -62,7 +62,7 @@ impl ApplyContext<'_> {
     }
 }
 
-impl Replica {
+impl ClusterState {
     pub(super) fn set_paused(&mut self, slot: u32, pause: Option<(PauseCause, &PauseTerms)>, at: Timestamp) {
         let Some(task) = self.tasks.get_mut(slot) else { return };
         let (cause, terms) = pause.map_or((None, &PauseTerms::NONE), |(cause, terms)| (Some(cause), terms));

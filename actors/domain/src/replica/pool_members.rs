@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use super::budget::VISIT_COST;
 use super::placement::{ConcurrencyLimit, LimitState};
@@ -21,7 +21,7 @@ use crate::response::{Accepted, Rejection};
 /// The member that an execution has of each pool.
 pub type Members = BTreeMap<Arc<str>, Arc<str>>;
 
-impl Replica {
+impl ClusterState {
     /// The members that an execution works with: its own, and those of its run and of the runs that called it.
     #[must_use]
     pub fn members_of(&self, open: &Execution) -> Members {

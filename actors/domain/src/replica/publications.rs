@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::accounts::RUN_BYTES;
 use super::apply::{ApplyContext, check_limit};
 use super::budget::{JSON_BYTE_COST, VISIT_COST, Work};
@@ -213,7 +213,7 @@ pub(super) fn causing_event(record: &Event) -> Option<CommandId> {
     }
 }
 
-impl Replica {
+impl ClusterState {
     pub(super) fn evolve_publication(&mut self, record: &Record) {
         match &record.event {
             Event::EventPublished { event, name, payload, sender } => {

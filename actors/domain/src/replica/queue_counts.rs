@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::placement::Queue;
 use crate::execution::state::{Execution, Stage, Status};
 use crate::identifier::TenantId;
@@ -193,7 +193,7 @@ impl QueueCounts {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Counts all jobs again, and forgets the traffic before `now`.
     pub(super) fn recount_queues(&mut self, now: Timestamp) {
         self.accounts.queues = QueueCounts { since: Some(now), ..QueueCounts::default() };

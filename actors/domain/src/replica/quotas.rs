@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use super::slots::Slots;
 use crate::codec::Since;
@@ -112,7 +112,7 @@ impl Quotas {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// A tenant's quota; unlimited by default.
     #[must_use]
     pub fn quota(&self, tenant: TenantId) -> Quota {

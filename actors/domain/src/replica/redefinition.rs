@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::Event;
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::{Execution, Stage, Status};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::limits::REDEFINED_BYTES_MAX;
@@ -20,7 +20,7 @@ use crate::task::state::Task;
 /// What each job counts for beside its definition and its values.
 const JOB_BYTES: usize = 512;
 
-impl Replica {
+impl ClusterState {
     /// Whether an execution waits with an older version of its task, and could get the current one. A workflow that has
     /// decided a step cannot.
     #[must_use]
@@ -45,7 +45,7 @@ impl Replica {
         JOB_BYTES + task.definition.size() + open.parameters().map_or(0, str::len)
     }
 
-    pub(super) fn evolve_redefined(&mut self, id: ExecutionId, binding: Option<&Arc<Binding>>) {
+    pub(super) fn evolve_redefined(&mut self, id: ExecutionId, binding: Option<&Arc<ExecutionInputs>>) {
         let Some(before) = self.executions.get(&id).cloned() else { return };
         let Some(task) = self.task(before.tenant, before.task) else { return };
         let mut open = Execution {
@@ -79,7 +79,11 @@ impl Replica {
 
 impl ApplyContext<'_> {
     /// Rejects values that the current definition of their task would drop.
-    pub(super) fn check_values_kept(&self, task: &Task, binding: Option<&Binding>) -> Result<(), Rejection> {
+    pub(super) fn check_values_kept(
+        &self,
+        task: &Task,
+        binding: Option<&ExecutionInputs>,
+    ) -> Result<(), Rejection> {
         let values = binding.and_then(|binding| binding.parameters.as_ref());
         let values = parameters::by_name(values.filter(|_| self.replica.supports(Capability::RetryRules)));
         if values.is_empty() {
@@ -110,7 +114,7 @@ impl ApplyContext<'_> {
         let open = jobs.iter().filter_map(|id| self.replica.executions.get(id));
         let older =
             Vec::from_iter(open.filter(|open| self.replica.keeps_older_version(open, &task)).cloned());
-        let bytes = older.iter().skip(1).map(|open| Replica::redefinition_bytes(open, &task)).sum();
+        let bytes = older.iter().skip(1).map(|open| ClusterState::redefinition_bytes(open, &task)).sum();
         check_limit("bytes of redefined jobs in one command", bytes, REDEFINED_BYTES_MAX)?;
         older.iter().try_for_each(|open| self.check_values_kept(&task, open.binding.as_deref()))?;
 
@@ -124,7 +128,7 @@ impl ApplyContext<'_> {
     }
 
     /// The binding that a job would have if it had been started now, with the values that it has.
-    fn redefined_binding(&self, task: &Task, open: &Execution) -> Option<Arc<Binding>> {
+    fn redefined_binding(&self, task: &Task, open: &Execution) -> Option<Arc<ExecutionInputs>> {
         if !task.rules.has_parameters && !task.rules.has_title && !task.rules.is_workflow() {
             return open.binding.clone();
         }

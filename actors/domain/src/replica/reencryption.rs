@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::codec::Since;
 use crate::event::Event;
@@ -15,7 +15,7 @@ use crate::response::{Accepted, Rejection};
 use crate::security::{EncryptedKind, Reencryption, SecurityEvent};
 use crate::task::sealed::Sealed;
 
-impl Replica {
+impl ClusterState {
     /// Every value of every tenant that is encrypted if the cluster has a master key.
     pub fn encrypted_values(&self) -> impl Iterator<Item = (TenantId, EncryptedKind, &Arc<str>, &Sealed)> {
         let secrets = self.security.secrets.iter();
@@ -30,7 +30,7 @@ impl Replica {
         secrets.chain(channels).chain(hooks)
     }
 
-    /// One of [`Replica::encrypted_values`].
+    /// One of [`ClusterState::encrypted_values`].
     #[must_use]
     pub fn encrypted_value(&self, tenant: TenantId, kind: EncryptedKind, name: &str) -> Option<&Sealed> {
         match kind {

@@ -8,11 +8,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use crate::capability::Capability;
 use crate::command::{Client, RecalledRun};
 use crate::event::Event;
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::planted::Bug;
@@ -29,7 +29,7 @@ fn first_request_at(whole: &Execution) -> Timestamp {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Whether a subject is among the requesters of an open run of a workflow. An API key counts as everybody who has held
     /// a valid secret of it since the run was asked for.
     #[must_use]
@@ -84,7 +84,7 @@ impl Replica {
         task: &Task,
         client: Option<&Client>,
         occurrence: Option<Occurrence>,
-        binding: Option<&Binding>,
+        binding: Option<&ExecutionInputs>,
     ) -> BTreeSet<Arc<str>> {
         let mut requesters = binding.map(|binding| binding.requesters.clone()).unwrap_or_default();
         requesters.extend(client.map(|client| client.subject.clone()));

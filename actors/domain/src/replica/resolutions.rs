@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::capability::Capability;
 use crate::codec::Since;
@@ -26,7 +26,7 @@ impl ApplyContext<'_> {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Ends a task's series of failures if its last run is resolved and was not scheduled. Such a run may have no verdict.
     pub(super) fn acknowledge_failures(&mut self, tenant: TenantId, id: TaskId, at: Timestamp) {
         let Some(task) = self.task(tenant, id) else { return };

@@ -77,7 +77,7 @@ impl Encoded {
     /// An unreadable response still prevents the request from being applied again.
     pub(super) fn decode(&self) -> CommandResponse {
         CommandResponse::decode(self.as_bytes())
-            .unwrap_or_else(|error| super::Replica::refuse_unreadable(0, &error))
+            .unwrap_or_else(|error| super::ClusterState::refuse_unreadable(0, &error))
     }
 }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use super::placement::Condition;
 use crate::activity::Activity;
@@ -31,7 +31,7 @@ use crate::task::rules::Timing;
 use crate::task::state::{Phase, Task};
 use crate::timestamp::{Span, Stamp, Timestamp};
 
-impl Replica {
+impl ClusterState {
     /// Applies the [`ShardStep::Relocate`] steps of tenants that have moved since the backup, as the entry at `index`,
     /// and returns the records.
     pub fn relocate_tenants(&mut self, index: u64, stamp: Stamp, requests: &[ShardRequest]) -> Vec<Record> {

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use super::Replica;
+use super::ClusterState;
 use super::business_dates::dated_time;
 use crate::braces;
 use crate::capability::Capability;
 use crate::counting::RunRole;
 use crate::day::Day;
-use crate::execution::binding::{Binding, StartOptions};
+use crate::execution::binding::{ExecutionInputs, StartOptions};
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::json::{Json, quoted};
@@ -35,7 +35,7 @@ pub(super) struct RunIdentity<'a> {
     pub(super) id: ExecutionId,
     pub(super) occurrence: Occurrence,
     pub(super) scheduled_at: Timestamp,
-    pub(super) binding: Option<&'a Binding>,
+    pub(super) binding: Option<&'a ExecutionInputs>,
 }
 
 impl<'a> From<&'a Execution> for RunIdentity<'a> {
@@ -51,7 +51,7 @@ fn offsets_of(definition: &Definition) -> Option<ZoneOffsets> {
     offsets.filter(|_| definition.has_zone() || !definition.joins_by_date())
 }
 
-impl Replica {
+impl ClusterState {
     /// The values of a run, or `None` if references to them are text in its task. Adds the units of work to `work`.
     pub(super) fn values_of_run(
         &self,

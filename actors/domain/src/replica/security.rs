@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::api_keys::KeyRotation;
 use super::apply::{ApplyContext, check_limit};
 use super::key_holders::KeyHolders;
@@ -289,7 +289,7 @@ impl Security {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The secrets, API keys, revoked tokens and disabled users.
     #[must_use]
     pub fn security(&self) -> &Security {

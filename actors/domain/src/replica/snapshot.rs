@@ -48,12 +48,12 @@ use super::starts::Holds;
 use super::timers::{TaskKey, Timers};
 use super::users::UsageCounts;
 use super::window::Window;
-use super::{Deletion, Replica, Tenant};
+use super::{ClusterState, Deletion, Tenant};
 use crate::capability::Capability;
 use crate::codec::{self, CodecError, Since};
 use crate::collecting::CollectTree as _;
 use crate::configuration::Settings;
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::Execution;
 use crate::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TenantId};
 use crate::quota::Quota;
@@ -193,7 +193,7 @@ pub enum SnapshotError {
     PartTooLong(u64),
 }
 
-impl Replica {
+impl ClusterState {
     /// Takes a consistent copy, cheap while few executions are open.
     #[must_use]
     pub fn freeze(&self) -> Snapshot {
@@ -480,7 +480,10 @@ impl Snapshot {
             .filter(|it| !Capability::Metering.is_in(self.format) && it.matrix.is_none())?;
         let run = self.workflows.binary_search_by_key(&open.run(), |(id, _)| *id).ok()?;
         let matrix = Some(Sealed::in_clear(self.workflows[run].1.item_of(open.occurrence)?.into_bytes()));
-        Some(Execution { binding: Some(Arc::new(Binding { matrix, ..(**binding).clone() })), ..open.clone() })
+        Some(Execution {
+            binding: Some(Arc::new(ExecutionInputs { matrix, ..(**binding).clone() })),
+            ..open.clone()
+        })
     }
 }
 

@@ -18,14 +18,14 @@ use super::snapshot::SnapshotError;
 use super::snapshot_parts::{PartWriter, read_part};
 use crate::capability::Capability;
 use crate::codec::CodecError;
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::{CancelCause, Execution, Occurrence, Stage};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::Bug;
 use crate::task::action::{Action, Operation};
 use crate::task::decide::OpenExecutions;
 use crate::task::definition::Definition;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::task::trigger::Trigger;
 use crate::timestamp::Timestamp;
@@ -48,7 +48,7 @@ struct Bare {
     log_index: u64,
     correlation_id: Arc<str>,
     #[serde(skip, default = "no_rules")]
-    rules: Arc<Rules>,
+    rules: Arc<SchedulingRules>,
     #[serde(skip, default = "no_definition")]
     definition: Sealed,
     priority: u8,
@@ -61,17 +61,17 @@ struct Bare {
     cause: Option<Sealed>,
     requested_by: Option<Arc<str>>,
     losses: u32,
-    binding: Option<Arc<Binding>>,
+    binding: Option<Arc<ExecutionInputs>>,
 }
 
 /// Stands in for the rules and the definition while an execution is decoded.
-static PLACEHOLDER: LazyLock<(Arc<Rules>, Sealed)> = LazyLock::new(|| {
+static PLACEHOLDER: LazyLock<(Arc<SchedulingRules>, Sealed)> = LazyLock::new(|| {
     let action = Action::Builtin { operation: Operation::Noop, parameters: None };
     let definition = Definition::new("", Trigger::Manual, action);
-    (Arc::new(Rules::of(&definition)), Sealed::definition(&definition))
+    (Arc::new(SchedulingRules::of(&definition)), Sealed::definition(&definition))
 });
 
-fn no_rules() -> Arc<Rules> {
+fn no_rules() -> Arc<SchedulingRules> {
     PLACEHOLDER.0.clone()
 }
 
@@ -80,10 +80,14 @@ fn no_definition() -> Sealed {
 }
 
 #[derive(Serialize)]
-struct BorrowedPart<'a>(#[serde(with = "Bare")] &'a Execution, Option<&'a Rules>, Option<&'a Sealed>);
+struct BorrowedPart<'a>(
+    #[serde(with = "Bare")] &'a Execution,
+    Option<&'a SchedulingRules>,
+    Option<&'a Sealed>,
+);
 
 #[derive(Deserialize)]
-struct Part(#[serde(with = "Bare")] Execution, Option<Arc<Rules>>, Option<Sealed>);
+struct Part(#[serde(with = "Bare")] Execution, Option<Arc<SchedulingRules>>, Option<Sealed>);
 
 /// A task, its version and a step.
 type Source = (TaskId, u32, Option<u16>);
@@ -91,11 +95,11 @@ type Source = (TaskId, u32, Option<u16>);
 /// The rules and definitions that the next executions are expected to have.
 struct Expected<'a> {
     tasks: &'a Slots,
-    written: BTreeMap<Source, (Arc<Rules>, Sealed)>,
+    written: BTreeMap<Source, (Arc<SchedulingRules>, Sealed)>,
 }
 
 impl Expected<'_> {
-    fn of(&self, open: &Execution) -> (Option<&Arc<Rules>>, Option<&Sealed>) {
+    fn of(&self, open: &Execution) -> (Option<&Arc<SchedulingRules>>, Option<&Sealed>) {
         match self.written.get(&source_of(open)) {
             Some((rules, definition)) => (Some(rules), Some(definition)),
             None => self.tasks.get(open.slot).map(|task| (&task.rules, &task.definition)).unzip(),
@@ -173,7 +177,7 @@ pub(super) fn read_executions(
 /// Reads an execution of an earlier format, so that it shares what it repeats.
 fn read_whole(expected: &Expected<'_>, reader: &mut dyn Read) -> Result<Part, SnapshotError> {
     let mut open: Execution = read_part(WHAT, reader)?;
-    open.binding = open.binding.as_ref().map(Binding::without_large_item);
+    open.binding = open.binding.as_ref().map(ExecutionInputs::without_large_item);
 
     let BorrowedPart(_, rules, definition) = expected.differences(&open);
     let rules = rules.map(|_| open.rules.clone());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::accounts::size_of_value;
 use super::breakers::target_succeeded;
 use super::evolve::{not_handled, result_in};
@@ -14,7 +14,7 @@ use crate::identifier::ExecutionId;
 use crate::record::Record;
 use crate::task::state::LastExecution;
 
-impl Replica {
+impl ClusterState {
     pub(super) fn evolve_execution(&mut self, record: &Record) {
         let at = record.header.at;
         match &record.event {

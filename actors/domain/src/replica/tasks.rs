@@ -8,7 +8,7 @@ use super::names::NameCheck;
 use crate::agent::AgentEvent;
 use crate::agent::loan::{LoanEvent, LoanFact};
 use crate::capability::Capability;
-use crate::command::{Change, Due, NewTask, Replanned};
+use crate::command::{Due, NewTask, OccurrenceOverride, Replanned};
 use crate::event::Event;
 use crate::execution::decide as execution_rules;
 use crate::execution::state::CancelCause;
@@ -18,7 +18,7 @@ use crate::response::{Accepted, Rejection};
 use crate::start::FireKind;
 use crate::task::decide as task_rules;
 use crate::task::decide::OpenExecutions;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::timestamp::Timestamp;
@@ -54,7 +54,7 @@ impl ApplyContext<'_> {
         &self,
         tenant: TenantId,
         task: TaskId,
-        rules: &Rules,
+        rules: &SchedulingRules,
     ) -> Result<(), Rejection> {
         self.calendars_exist(tenant, &rules.calendars)?;
         self.check_pools(tenant, rules)?;
@@ -120,7 +120,7 @@ impl ApplyContext<'_> {
         &mut self,
         task: TaskId,
         at: Timestamp,
-        change: Change,
+        change: OccurrenceOverride,
     ) -> Result<Accepted, Rejection> {
         let current = self.own_task(task)?;
         let version = current.version;
@@ -134,7 +134,7 @@ impl ApplyContext<'_> {
         &mut self,
         task: TaskId,
         expected_version: Option<u32>,
-        rules: &Rules,
+        rules: &SchedulingRules,
         definition: &Sealed,
         next: Option<Timestamp>,
     ) -> Result<Accepted, Rejection> {
@@ -149,7 +149,7 @@ impl ApplyContext<'_> {
         &mut self,
         task: TaskId,
         expected_version: Option<u32>,
-        rules: &Rules,
+        rules: &SchedulingRules,
         definition: &Sealed,
         next: Option<Timestamp>,
     ) -> Result<Accepted, Rejection> {

@@ -6,7 +6,7 @@
 //! Invariant: the work of one command is bounded. A tenant with too many tasks loses a batch of them per
 //! command, and everything else with the last one.
 //!
-//! Does not contain: data on the nodes' disks, which they remove according to [`Replica::deletions`].
+//! Does not contain: data on the nodes' disks, which they remove according to [`ClusterState::deletions`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::accounts::bytes_of_task;
 use super::apply::ApplyContext;
-use super::{CLUSTER_TENANT, Replica};
+use super::{CLUSTER_TENANT, ClusterState};
 use crate::codec::Since;
 use crate::event::Event;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
@@ -33,7 +33,7 @@ pub struct Deletion {
     pub log_index: u64,
 }
 
-impl Replica {
+impl ClusterState {
     /// The tenants that were deleted, including those that were recreated since.
     #[must_use]
     pub fn deletions(&self) -> &BTreeMap<TenantId, Deletion> {

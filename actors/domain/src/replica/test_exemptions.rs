@@ -1,6 +1,6 @@
 //! Sets and ends the [exemptions](crate::test_exemption) of a task's tests.
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::codec::Since;
 use crate::event::Event;
@@ -42,7 +42,7 @@ impl ApplyContext<'_> {
     }
 }
 
-impl Replica {
+impl ClusterState {
     pub(super) fn evolve_exemption(&mut self, record: &Record, task: TaskId, change: &ExemptionChange) {
         let Some(task) = self.task(record.header.tenant, task) else { return };
         let exemptions = task.activity.carryover.exemptions.after(change, record.header.at);

@@ -1,6 +1,6 @@
 //! Tracks which runs have test results, and appends their records to the history.
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use crate::capability::Capability;
 use crate::codec::Since;
@@ -30,7 +30,7 @@ impl ApplyContext<'_> {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Must see a record before it ends its execution.
     pub(super) fn evolve_test_history(&mut self, record: &Record) {
         let (tenant, sequence) = (record.header.tenant, record.header.sequence);

@@ -2,7 +2,7 @@
 //!
 //! The leader chooses when. Invariant: a note changes no state, and none is recorded for an execution that is not queued.
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use super::placement::{WaitNote, WaitsFor};
 use crate::agent::AgentId;
@@ -21,7 +21,7 @@ const NAMED_MAX: usize = 3;
 /// The open executions of a task among which holders are searched.
 const SEARCHED_MAX: usize = 200;
 
-impl Replica {
+impl ClusterState {
     /// A note for each line whose first execution was queued no later than `since`.
     pub fn wait_notes(&self, since: Timestamp) -> impl Iterator<Item = (TenantId, WaitNote)> {
         let firsts = self.queue.first_in_lines().flat_map(|(_, firsts)| firsts);

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use super::accounts::size_of_value;
 use super::apply::ApplyContext;
 use super::budget::JSON_BYTE_COST;
@@ -18,7 +18,7 @@ use crate::braces;
 use crate::capability::Capability;
 use crate::collecting::CollectTree as _;
 use crate::event::Event;
-use crate::execution::binding::{Binding, StartOptions};
+use crate::execution::binding::{ExecutionInputs, StartOptions};
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::ExecutionId;
 use crate::json::{Alteration, Json};
@@ -81,7 +81,7 @@ impl ApplyContext<'_> {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Whether the run that an event opens may move its task's watermarks.
     pub(super) fn may_move_watermarks(&self, task: &Task, event: &Event) -> bool {
         match event {
@@ -106,7 +106,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn evolve_previous_read(&mut self, id: ExecutionId, binding: &Arc<Binding>) {
+    pub(super) fn evolve_previous_read(&mut self, id: ExecutionId, binding: &Arc<ExecutionInputs>) {
         let Some(open) = self.executions.get_mut(&id).map(Arc::make_mut) else { return };
         self.quotas.closed(open);
         self.accounts.closed(open);

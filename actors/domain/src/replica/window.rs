@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use super::responses::{Encoded, Entry, RequestId, Responses};
 use crate::capability::Capability;
@@ -351,7 +351,7 @@ const fn ticks_in(window: Span) -> usize {
     window.0.div_ceil(WINDOW_TICK.0) as usize
 }
 
-impl Replica {
+impl ClusterState {
     /// Drops responses, reopen markers and lost workers from before `commands`.
     pub(super) fn forget_before(&mut self, commands: Timestamp, keys: Timestamp, at: Timestamp) {
         let token_of = |id| Some(self.executions.get(&id)?.grant()?.token);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Replica;
+use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
 use super::evolve::not_handled;
 use super::placement::{Condition, Worker};
@@ -25,7 +25,7 @@ use crate::timestamp::{Span, Timestamp};
 /// this.
 const INITIAL_NODE_LEASE: Span = Span::seconds(3);
 
-impl Replica {
+impl ClusterState {
     /// Whether a node has a worker that is not lost.
     #[must_use]
     pub fn has_node_lease(&self, node: NodeId) -> bool {

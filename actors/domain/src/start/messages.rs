@@ -9,7 +9,7 @@ use crate::codec::Since;
 use crate::command::{Due, RecalledRun, Reopening, Request};
 use crate::counting::{RunDates, RunKind, RunRole};
 use crate::event::{Event, SkipReason};
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::response::Rejection;
 use crate::task::sealed::Sealed;
@@ -240,7 +240,7 @@ pub enum StartEvent {
     /// The backfill that has just started gives its runs their dates, and any values.
     BackfillValues(TaskId, CommandId, BackfillValues),
     /// A run that is about to start got its parameters from the previous result.
-    PreviousRead(TaskId, ExecutionId, Arc<Binding>),
+    PreviousRead(TaskId, ExecutionId, Arc<ExecutionInputs>),
 }
 
 impl StartEvent {

@@ -9,7 +9,7 @@ pub use self::messages::{
     BackfillValues, CalendarState, FireKind, Hold, NewJob, StartEvent, StartRejection, StartRequest,
     StartedJob, Unstarted, UnstartedCause,
 };
-pub use self::table::{Effect, Rule, Way};
+pub use self::table::{Effect, Rule, StartSource};
 use crate::timestamp::Span;
 
 /// Bytes of a job's key.

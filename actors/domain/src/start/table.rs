@@ -26,7 +26,7 @@ macro_rules! listed {
 
 listed! {
     /// The cause of a start.
-    Way {
+    StartSource {
         /// An occurrence of a schedule, which may have been moved.
         Schedule = "schedule",
         /// A request for one execution.
@@ -96,7 +96,7 @@ listed! {
     }
 }
 
-impl Way {
+impl StartSource {
     /// What a rule does to this way.
     #[must_use]
     #[rustfmt::skip]

@@ -1,7 +1,7 @@
 //! What a definition says about dates: its zone, the start of its day, and its business days.
 
 use super::definition::Definition;
-use super::rules::Rules;
+use super::rules::SchedulingRules;
 use super::sealed::Sealed;
 use super::state::Task;
 use super::trigger::Trigger;
@@ -101,7 +101,7 @@ impl Definition {
     }
 }
 
-impl Rules {
+impl SchedulingRules {
     /// Rules out most definitions without decoding them.
     #[must_use]
     pub fn may_have_business_days(&self, definition: &Sealed) -> bool {
@@ -123,7 +123,7 @@ impl Task {
         Some((self.rules.after.as_ref()?, self.definition.joins_by_date()))
     }
 
-    /// As [`Rules::may_have_business_days`].
+    /// As [`SchedulingRules::may_have_business_days`].
     #[must_use]
     pub fn may_have_business_days(&self) -> bool {
         self.rules.may_have_business_days(&self.definition)

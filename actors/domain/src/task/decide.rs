@@ -13,7 +13,7 @@ use super::state::{Override, PauseTerms, Phase, Task};
 use crate::agent::loan::{LentWindow, LoanEvent, LoanFact};
 use crate::agent::{AgentEvent, AgentRejection};
 use crate::codec::Since;
-use crate::command::{Change, Due, NewTask, Replanned, SetBack, SkippedRange, SkippedRangeCause};
+use crate::command::{Due, NewTask, OccurrenceOverride, Replanned, SetBack, SkippedRange, SkippedRangeCause};
 use crate::event::{CorrectionEvent, Event, PauseCause, ReleaseCause, SkipReason};
 use crate::execution::state::{CancelCause, Execution, Occurrence, Stage, Status};
 use crate::identifier::{CommandId, ExecutionId};
@@ -192,7 +192,7 @@ pub fn miss_moved(task: &Task, at: Timestamp, now: Timestamp) -> Vec<Event> {
 pub fn change_occurrence(
     task: &Task,
     at: Timestamp,
-    change: Change,
+    change: OccurrenceOverride,
     now: Timestamp,
 ) -> Result<Event, Rejection> {
     let present = task.activity.overrides.get(&at);
@@ -204,23 +204,25 @@ pub fn change_occurrence(
     let is_future = at > now && task.next.is_some_and(|next| at >= next || task.may_have_business_days());
     // An occurrence that was moved to a later time can be moved again or skipped even after its original
     // instant.
-    if !is_future && (!is_moved || change == Change::Restore) {
+    if !is_future && (!is_moved || change == OccurrenceOverride::Restore) {
         return Err(Rejection::OccurrencePassed { at });
     }
     match change {
-        Change::Restore if present.is_none() => return Err(Rejection::OccurrenceUnchanged { at }),
-        Change::Move { to } if to <= now => return Err(Rejection::MovedIntoThePast { to }),
+        OccurrenceOverride::Restore if present.is_none() => {
+            return Err(Rejection::OccurrenceUnchanged { at });
+        }
+        OccurrenceOverride::Move { to } if to <= now => return Err(Rejection::MovedIntoThePast { to }),
         // A host that is out of contact would run it at both times.
-        Change::Move { .. } if !is_moved && task.lent_at(at).is_some() => {
+        OccurrenceOverride::Move { .. } if !is_moved && task.lent_at(at).is_some() => {
             return Err(Rejection::Agent(AgentRejection::OccurrenceLent, Since));
         }
-        Change::Skip | Change::Move { .. }
+        OccurrenceOverride::Skip | OccurrenceOverride::Move { .. }
             if present.is_none() && task.activity.overrides.len() >= OVERRIDES_PER_TASK_MAX =>
         {
             let what = "occurrences of one task that are skipped or moved".into();
             return Err(Rejection::TooMany { what, limit: OVERRIDES_PER_TASK_MAX as u64 });
         }
-        Change::Skip | Change::Move { .. } | Change::Restore => {}
+        OccurrenceOverride::Skip | OccurrenceOverride::Move { .. } | OccurrenceOverride::Restore => {}
     }
     Ok(Event::TaskOccurrenceChanged { slot: task.slot, task: task.id, at, change })
 }

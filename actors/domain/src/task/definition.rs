@@ -31,7 +31,7 @@ pub struct Definition {
     /// A human-readable description.
     pub description: String,
     /// The kind of work.
-    pub kind: Kind,
+    pub kind: WorkKind,
     /// Its trigger.
     pub trigger: Trigger,
     /// Its action.
@@ -174,7 +174,7 @@ pub struct DefinitionHeader<'a> {
     /// A human-readable description.
     pub description: &'a str,
     /// The kind of work.
-    pub kind: Kind,
+    pub kind: WorkKind,
 }
 
 impl<'a> DefinitionHeader<'a> {
@@ -203,7 +203,7 @@ impl Definition {
         Self {
             name: name.into(),
             description: String::new(),
-            kind: Kind::default(),
+            kind: WorkKind::default(),
             trigger,
             action,
             inputs: BTreeMap::new(),
@@ -332,7 +332,7 @@ impl Definition {
 
 /// The kind of work that a task does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
-pub enum Kind {
+pub enum WorkKind {
     /// Anything.
     #[default]
     Generic,
@@ -346,7 +346,7 @@ pub enum Kind {
     Alert,
 }
 
-words!(Kind {
+words!(WorkKind {
     "test_execution" => TestExecution,
     "maintenance" => Maintenance,
     "report" => Report,

@@ -23,7 +23,7 @@ pub(crate) const NO_HOST: &str = "(none)";
 
 /// The part of a definition that decisions read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Rules {
+pub struct SchedulingRules {
     /// Whether and how the task has instants.
     pub timing: Timing,
     /// The policy for instants that were not fired on time.
@@ -244,7 +244,7 @@ impl Requirement {
     }
 }
 
-impl Rules {
+impl SchedulingRules {
     /// Returns the rules of a definition.
     #[must_use]
     pub fn of(definition: &Definition) -> Self {

@@ -233,7 +233,7 @@ impl Sealed {
 mod tests {
     use super::*;
     use crate::task::action::{Action, Operation};
-    use crate::task::definition::Kind;
+    use crate::task::definition::WorkKind;
     use crate::task::trigger::Trigger;
 
     /// Envelopes are stored in logs and snapshots, so their bytes must not change, even if this release
@@ -264,11 +264,12 @@ mod tests {
         let action = Action::Builtin { operation: Operation::Noop, parameters: None };
         let definition = Definition {
             description: "every night".into(),
-            kind: Kind::Report,
+            kind: WorkKind::Report,
             ..Definition::new("Grüße", Trigger::Manual, action)
         };
         let sealed = Sealed::definition(&definition);
-        let expected = DefinitionHeader { name: "Grüße", description: "every night", kind: Kind::Report };
+        let expected =
+            DefinitionHeader { name: "Grüße", description: "every night", kind: WorkKind::Report };
         assert_eq!(sealed.header().expect("a definition"), expected);
     }
 

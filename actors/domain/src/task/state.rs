@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::clock_skew::ClockSkew;
-use super::rules::{Rules, Timing};
+use super::rules::{SchedulingRules, Timing};
 use super::sealed::Sealed;
 use crate::agent::loan::LentWindow;
 use crate::codec::Since;
@@ -50,7 +50,7 @@ pub struct Task {
     /// When its definition or phase last changed.
     pub updated_at: Timestamp,
     /// The rules derived from its definition.
-    pub rules: Arc<Rules>,
+    pub rules: Arc<SchedulingRules>,
     /// Its definition.
     #[serde(serialize_with = "Sealed::serialize_definition")]
     pub definition: Sealed,

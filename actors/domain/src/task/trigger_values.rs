@@ -10,7 +10,7 @@ use super::trigger::{Trigger, TriggerOptions};
 use crate::capability::Capability;
 use crate::command::{Due, Origin, Request};
 use crate::identifier::TaskId;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::schedule::{DateRules, Schedule};
 use crate::start::{BackfillValues, FireKind, StartRequest};
 use crate::timestamp::Timestamp;
@@ -81,7 +81,7 @@ impl Task {
 }
 
 /// The timetable that gives a task's occurrences their dates, if the format records those.
-fn dating_timetable(replica: &Replica, task: &Task) -> Option<Timetable> {
+fn dating_timetable(replica: &ClusterState, task: &Task) -> Option<Timetable> {
     let is_recorded = replica.supports(Capability::RunRoles);
     is_recorded.then(|| Timetable::of(task, replica.calendars().named_by(task)).ok())?
 }
@@ -89,7 +89,7 @@ fn dating_timetable(replica: &Replica, task: &Task) -> Option<Timetable> {
 /// Completes a fire or a backfill with the dates of its instants, and with their schedules if these give values. Every
 /// proposer calls it.
 #[must_use]
-pub fn with_schedules(replica: &Replica, origin: &Origin, mut request: Request) -> Request {
+pub fn with_schedules(replica: &ClusterState, origin: &Origin, mut request: Request) -> Request {
     let add_values = |task: TaskId, instants: &[Timestamp], values: &mut BackfillValues| {
         let Origin::Client(client) = origin else { return None };
         let task = replica.task(replica.tenant_number(&client.tenant)?, task)?;
@@ -145,7 +145,7 @@ pub fn with_schedules(replica: &Replica, origin: &Origin, mut request: Request) 
 }
 
 /// `None` if the plain request says the same: no schedule gives values, and no moved occurrence has dates.
-fn fire(replica: &Replica, items: &[Due], kind: FireKind) -> Option<Request> {
+fn fire(replica: &ClusterState, items: &[Due], kind: FireKind) -> Option<Request> {
     let mut positions = Vec::new();
     let mut done = 0;
     for of_task in items.chunk_by(|one, next| one.slot == next.slot) {

@@ -11,7 +11,7 @@ use crate::expression::Expression;
 use crate::task::action::{Action, Operation};
 use crate::task::definition::Definition;
 use crate::task::parameters::Parameter;
-use crate::task::rules::{Requirement, Rules};
+use crate::task::rules::{Requirement, SchedulingRules};
 use crate::task::sealed::Sealed;
 use crate::task::trigger::Trigger;
 
@@ -49,7 +49,7 @@ pub struct PlannedStep {
     /// Whether a matrix comes from its result, which may then be longer.
     pub feeds_matrix: bool,
     /// The rules of its executions.
-    pub rules: Arc<Rules>,
+    pub rules: Arc<SchedulingRules>,
     /// The definition of its executions: an ordinary task with the step's action.
     pub definition: Sealed,
 }
@@ -342,17 +342,17 @@ fn step_definition(workflow: &Definition, step: &Step) -> Definition {
     }
 }
 
-fn step_rules(definition: &Definition, step: &Step) -> Rules {
-    let rules = Rules::of(definition);
+fn step_rules(definition: &Definition, step: &Step) -> SchedulingRules {
+    let rules = SchedulingRules::of(definition);
     match step.approval() {
-        Some(approval) => Rules {
+        Some(approval) => SchedulingRules {
             requirement: Requirement::Approval { since: Since },
             execution_timeout: approval.expires,
             queue_timeout: None,
             claims: None,
             ..rules
         },
-        None if step.call().is_some() || step.wait().is_some() => Rules {
+        None if step.call().is_some() || step.wait().is_some() => SchedulingRules {
             requirement: Requirement::Workflow { since: Since },
             queue_timeout: None,
             claims: None,

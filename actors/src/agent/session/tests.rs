@@ -12,7 +12,7 @@ use escapement_domain::identifier::ExecutionId;
 use futures::future::{BoxFuture, pending};
 
 use super::*;
-use crate::agent::{AgentDependencies, Cluster, Ledger, SyncError};
+use crate::agent::{AgentDependencies, Cluster, LoanStore, SyncError};
 use crate::ports::{Clock, Entropy};
 
 /// A host with many ended attempts, the outcome of one lent occurrence, and the early start of another.
@@ -68,7 +68,7 @@ impl Supervisors for BusyHost {
     }
 }
 
-impl Ledger for BusyHost {
+impl LoanStore for BusyHost {
     fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)> {
         let missed = decided(TaskId(1), Timestamp(1), LentDecision::Missed);
         let mut early = decided(TaskId(2), Timestamp(3_600_000), LentDecision::Started);

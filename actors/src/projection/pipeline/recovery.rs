@@ -1,6 +1,6 @@
 //! Brings the read models up to the end of the event log before the pipeline takes new records.
 
-use super::super::base::{Base, open_executions};
+use super::super::base::{CompactionSnapshot, open_executions};
 use super::super::executions::Flush;
 use super::super::models::Models;
 use super::{FLUSH_NOW, Runner};
@@ -65,8 +65,10 @@ impl Runner {
         let core = self.core.clone();
         if !core.models.read().can_resume_from(&core.log) {
             let empty = Models::reset(&*core.storage)?;
-            *core.models.write() =
-                core.log.base().map_or(Ok(empty), |base| Ok::<_, Failure>(Base::open(&base)?.models))?;
+            *core.models.write() = core
+                .log
+                .base()
+                .map_or(Ok(empty), |base| Ok::<_, Failure>(CompactionSnapshot::open(&base)?.models))?;
         }
         core.models.write().replay_deferred(&core.log, &*core.storage, open_executions)?;
         core.resume_ledgers()?;

@@ -6,14 +6,14 @@ use std::io;
 use escapement_domain::codec::{self, Since};
 use escapement_domain::command::Request;
 use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::shard::{ShardRequest, ShardStep};
 use escapement_domain::timestamp::Timestamp;
 use futures::future::BoxFuture;
 
 use super::pruning::{Peer, fires};
 use super::*;
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::ports::{FileJob, Files};
 
 /// The tenant's number on the target.
@@ -95,14 +95,14 @@ impl Files for Repairable {
     }
 }
 
-fn start(machine: &Arc<Machine>, storage: &Arc<FakeStorage>) -> Projections {
+fn start(machine: &Arc<LocalReplica>, storage: &Arc<FakeStorage>) -> Projections {
     Projections::start(machine.clone(), storage.clone(), Arc::new(Repairable(storage.files())))
         .expect("opens")
 }
 
 /// Applies and writes a world's entries one by one, because a file is finished only between two writes.
 async fn written(world: &World) -> (Projections, Arc<FakeStorage>) {
-    let machine = Arc::new(Machine::default());
+    let machine = Arc::new(LocalReplica::default());
     let storage = Arc::new(FakeStorage::default());
     let projections = start(&machine, &storage);
     for (index, commands) in &world.entries {
@@ -118,10 +118,10 @@ fn peer(storage: &FakeStorage) -> Arc<Peer> {
 
 /// Starts a node from the world's state, and checks its log and its files. Returns the arrived tenant's statistics.
 async fn assert_starts(world: &World, storage: &Arc<FakeStorage>, peer: Option<Arc<Peer>>) -> Statistics {
-    let machine = Arc::new(Machine::default());
+    let machine = Arc::new(LocalReplica::default());
     let projections = start(&machine, storage);
     assert!(projections.open_damage().is_empty(), "{:?}", projections.open_damage());
-    machine.replace(world.machine.applied(), world.machine.read(Replica::clone));
+    machine.replace(world.machine.applied(), world.machine.read(ClusterState::clone));
     match peer {
         Some(peer) => projections.fetch_from(peer),
         None => assert!(projections.missing_ends().await.expect("running").is_empty()),
@@ -131,7 +131,7 @@ async fn assert_starts(world: &World, storage: &Arc<FakeStorage>, peer: Option<A
     assert_eq!(projections.verify(ARRIVED, Some(head)), Ok(head));
     projections.stop().await.expect("written");
     let replayed = replay(&EventLog::open(storage.files()).expect("opens"), None).expect("intact");
-    assert_eq!(replayed.replica.state_hash(), world.machine.read(Replica::state_hash));
+    assert_eq!(replayed.replica.state_hash(), world.machine.read(ClusterState::state_hash));
     projections.statistics(ARRIVED)
 }
 

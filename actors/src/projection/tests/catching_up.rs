@@ -7,7 +7,7 @@ use escapement_domain::identifier::TaskId;
 use futures::future::BoxFuture;
 
 use super::*;
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::ports::History;
 
 /// Corrupts a peer's response.
@@ -59,8 +59,8 @@ fn more(world: &mut World) {
 }
 
 /// A node that saw the first entries, then a snapshot, then the rest.
-async fn behind(world: &World, storage: &Arc<FakeStorage>, seen: usize) -> (Arc<Machine>, Projections) {
-    let machine = Arc::new(Machine::default());
+async fn behind(world: &World, storage: &Arc<FakeStorage>, seen: usize) -> (Arc<LocalReplica>, Projections) {
+    let machine = Arc::new(LocalReplica::default());
     let projections = Projections::start(machine.clone(), storage.clone(), storage.files()).expect("empty");
     for (index, commands) in world.entries.iter().take(seen) {
         machine.apply(*index, commands).expect("of this version");
@@ -178,7 +178,7 @@ fn nothing_counts_as_synced_while_records_are_missing() {
 fn a_restart_from_an_own_snapshot_is_no_gap() {
     let (world, storage) = folded(busy);
     local(async {
-        let machine = Arc::new(Machine::default());
+        let machine = Arc::new(LocalReplica::default());
         let projections =
             Projections::start(machine.clone(), storage.clone(), storage.files()).expect("opens");
         let mut snapshot = Vec::new();

@@ -10,7 +10,7 @@ use escapement_domain::timestamp::Timestamp;
 
 use super::pruning::{Peer, fires};
 use super::*;
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::ports::{Files, OutputChunk, OutputStore as _, OutputStream};
 
 const GLOBEX: TenantId = TenantId(2);
@@ -136,7 +136,7 @@ fn a_deleted_tenants_data_is_in_no_file_and_other_tenants_are_unchanged() {
 fn check_fetched(world: &World, storage: &FakeStorage, deletion: Deletion, seen: usize) {
     let other = Arc::new(FakeStorage::default());
     local(async {
-        let machine = Arc::new(Machine::default());
+        let machine = Arc::new(LocalReplica::default());
         let projections = Projections::start(machine.clone(), other.clone(), other.files()).expect("empty");
         for (index, commands) in world.entries.iter().take(seen) {
             machine.apply(*index, commands).expect("of this version");
@@ -174,7 +174,7 @@ fn an_interrupted_erasure_resumes_at_the_next_start() {
         let crashed = Arc::new(FakeStorage::with(Arc::new(storage.files().crashed(cut, cut % 9))));
         assert_chains_verify(&EventLog::open(crashed.files()).expect("opens"), &world);
         local(async {
-            let machine = Arc::new(Machine::default());
+            let machine = Arc::new(LocalReplica::default());
             let projections =
                 Projections::start(machine.clone(), crashed.clone(), crashed.files()).expect("opens");
             world.replayed_on(&machine, 0);

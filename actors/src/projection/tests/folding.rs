@@ -13,7 +13,7 @@ use escapement_domain::timestamp::Timestamp;
 use proptest::prelude::*;
 
 use super::*;
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 
 fn numbers() -> impl Strategy<Value = Vec<u8>> {
     proptest::collection::vec(any::<u8>(), 20..160)
@@ -44,7 +44,7 @@ proptest! {
         let (expected_world, expected) = folded(|world| world.play(&numbers));
         let storage = Arc::new(FakeStorage::default());
         let crashed = local(async {
-            let machine = Arc::new(Machine::default());
+            let machine = Arc::new(LocalReplica::default());
             let projections = Projections::start(machine.clone(), storage.clone(), storage.files()).expect("empty");
             let cut = cut % expected_world.entries.len();
             for (place, (index, commands)) in expected_world.entries.iter().enumerate().take(cut) {
@@ -60,7 +60,7 @@ proptest! {
         });
         let restarted = Arc::new(crashed);
         local(async {
-            let machine = Arc::new(Machine::default());
+            let machine = Arc::new(LocalReplica::default());
             let projections = Projections::start(machine.clone(), restarted.clone(), restarted.files()).expect("opens");
             expected_world.replayed_on(&machine, 0);
             projections.wait_folded(machine.applied()).await.expect("folded");
@@ -142,7 +142,7 @@ proptest! {
         local(async {
             let crashed = Arc::new(storage.crashed(kept.min(storage.unsynced())));
             crashed.clear(Tree::Quarters).expect("memory");
-            let machine = Arc::new(Machine::default());
+            let machine = Arc::new(LocalReplica::default());
             let files = crashed.files();
             let projections = Projections::start(machine.clone(), crashed.clone(), files).expect("opens");
             world.replayed_on(&machine, 0);
@@ -168,7 +168,7 @@ fn duplicate_records_change_nothing() {
     let (world, storage) = folded(|world| world.play(&[3, 16, 5, 44, 7, 8, 200, 9, 1, 2, 3, 4, 5, 6]));
     let before = storage.copy();
     local(async {
-        let machine = Arc::new(Machine::default());
+        let machine = Arc::new(LocalReplica::default());
         let projections =
             Projections::start(machine.clone(), storage.clone(), storage.files()).expect("opens");
         world.replayed_on(&machine, 0);
@@ -181,7 +181,7 @@ fn duplicate_records_change_nothing() {
 fn a_conflicting_duplicate_record_stops_the_node() {
     let (world, storage) = folded(|world| world.play(&[3, 16, 5, 44, 7, 8]));
     local(async {
-        let machine = Arc::new(Machine::default());
+        let machine = Arc::new(LocalReplica::default());
         let projections =
             Projections::start(machine.clone(), storage.clone(), storage.files()).expect("opens");
         let (index, _) = world.entries[0];
@@ -276,7 +276,7 @@ fn a_success_is_recorded_with_all_its_attempts() {
     assert_eq!((row.trigger(), row.lateness_ms(), row.attempt), ("schedule", Some(40), 2));
     assert_eq!(row.result_text(), Some("{\"ok\":true}"));
     let outcomes: Vec<_> = row.attempts.iter().map(|attempt| (attempt.number, attempt.outcome)).collect();
-    assert_eq!(outcomes, [(1, Some(Outcome::Failed)), (2, Some(Outcome::Succeeded))]);
+    assert_eq!(outcomes, [(1, Some(AttemptEnding::Failed)), (2, Some(AttemptEnding::Succeeded))]);
     assert_eq!(row.attempts[0].error, Some("exit code 1".into()));
     assert_eq!(row.error, None, "the last attempt had none");
     assert!(row.fired_at <= row.started_at && row.started_at < row.finished_at);
@@ -333,7 +333,7 @@ fn a_lost_worker_costs_an_attempt_or_the_execution() {
         world.complete_all();
     });
     assert_eq!(again.status, Status::Succeeded);
-    assert_eq!(again.attempts[0].outcome, Some(Outcome::Lost));
+    assert_eq!(again.attempts[0].outcome, Some(AttemptEnding::Lost));
     let once = Definition { delivery: Delivery::AtMostOnce, ..world::definition() };
     let lost = row_of(&once, World::lose_worker);
     assert_eq!(lost.status, Status::Lost);
@@ -443,7 +443,7 @@ fn the_last_event_of_a_deleted_task_is_found() {
 fn the_log_waits_while_too_much_is_not_folded() {
     use futures::FutureExt as _;
     local(async {
-        let machine = Arc::new(Machine::default());
+        let machine = Arc::new(LocalReplica::default());
         let projections = Projections::start(
             machine.clone(),
             Arc::new(FakeStorage::default()),
@@ -466,7 +466,7 @@ fn the_log_waits_while_too_much_is_not_folded() {
 fn checkpoints_wait_for_the_entries_whose_records_were_recovered() {
     let (world, before) = folded(|world| world.play(&(0..40).collect::<Vec<u8>>()));
     let storage = Arc::new(FakeStorage::with(before.files()));
-    let machine = Arc::<Machine>::default();
+    let machine = Arc::<LocalReplica>::default();
     let reached = || checkpoints(&*storage).expect("memory").expect("there").get(&ACME).map(|at| at.sequence);
     local(async {
         tokio::time::pause();

@@ -8,12 +8,12 @@ use escapement_domain::codec::{Since, VERSION};
 use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::{Day, Reader, Verdict};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::Timestamp;
 use futures::future::BoxFuture;
 
 use super::*;
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 use crate::ports::History;
 
 const GLOBEX: TenantId = TenantId(2);
@@ -45,7 +45,7 @@ fn pruned(tenants: &[TenantId]) -> (World, Arc<FakeStorage>, usize) {
 fn pruned_from(mut world: World, tenants: &[TenantId], bytes_min: u64) -> (World, Arc<FakeStorage>, usize) {
     let storage = Arc::new(FakeStorage::default());
     let (world, steps) = local(async {
-        let machine = Arc::new(Machine::default());
+        let machine = Arc::new(LocalReplica::default());
         let projections =
             Projections::start(machine.clone(), storage.clone(), storage.files()).expect("empty");
         // A file is finished only between two writes.
@@ -78,7 +78,7 @@ fn pruned_from(mut world: World, tenants: &[TenantId], bytes_min: u64) -> (World
 #[track_caller]
 fn assert_leads_to(log: &EventLog, world: &World) {
     let replayed = replay(log, None).expect("intact");
-    assert_eq!(replayed.replica.state_hash(), world.machine.read(Replica::state_hash));
+    assert_eq!(replayed.replica.state_hash(), world.machine.read(ClusterState::state_hash));
     for tenant in [TenantId::CLUSTER, ACME, GLOBEX] {
         let head = world.head(tenant);
         assert_eq!(log.verify(tenant, Some(head)), Ok(head));
@@ -108,7 +108,7 @@ fn read_models_are_rebuilt_from_a_pruned_log() {
     let rebuilt = Arc::new(FakeStorage::with(storage.files()));
     let rows = |storage: &Arc<FakeStorage>| {
         local(async {
-            let machine = Arc::new(Machine::default());
+            let machine = Arc::new(LocalReplica::default());
             let projections = Projections::start(machine, storage.clone(), storage.files()).expect("opens");
             projections.wait_complete().await.expect("folded");
             let open = world.open().first().cloned().expect("one is open");
@@ -168,7 +168,7 @@ fn a_node_that_lacks_pruned_events_starts_from_its_peers_snapshot() {
     for seen in [0, 60] {
         let storage = Arc::new(FakeStorage::default());
         local(async {
-            let machine = Arc::new(Machine::default());
+            let machine = Arc::new(LocalReplica::default());
             let projections =
                 Projections::start(machine.clone(), storage.clone(), storage.files()).expect("empty");
             for (index, commands) in world.entries.iter().take(seen) {

@@ -14,7 +14,7 @@ use escapement_domain::timestamp::{Span, Timestamp};
 use futures::FutureExt as _;
 
 use super::*;
-use crate::machine::Machine;
+use crate::machine::LocalReplica;
 
 const EXECUTIONS: usize = 1_200;
 
@@ -29,7 +29,7 @@ struct Expired {
 impl Expired {
     async fn new() -> Self {
         let storage = Arc::new(FakeStorage::default());
-        let machine = Arc::new(Machine::default());
+        let machine = Arc::new(LocalReplica::default());
         let open = || Projections::start(machine.clone(), storage.clone(), storage.files()).expect("opens");
         let mut world = World::default();
         world.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).expect("adopted");

@@ -1,7 +1,7 @@
 //! The state replayed from the event log equals the live state.
 
 use escapement_domain::identifier::TaskId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use proptest::prelude::*;
 
 use super::*;
@@ -14,7 +14,7 @@ proptest! {
         let (world, storage) = folded(|world| world.play(&numbers));
         let log = EventLog::open(storage.files()).expect("opens");
         let replayed = replay(&log, None).expect("intact");
-        assert_eq!(replayed.replica.state_hash(), world.machine.read(Replica::state_hash));
+        assert_eq!(replayed.replica.state_hash(), world.machine.read(ClusterState::state_hash));
     }
 }
 
@@ -27,7 +27,7 @@ fn a_replay_stops_at_the_requested_point() {
         for _ in 0..20 {
             world.fire(ACME, 1, 5);
             world.complete_all();
-            hashes.push((world.machine.applied(), world.now, world.machine.read(Replica::state_hash)));
+            hashes.push((world.machine.applied(), world.now, world.machine.read(ClusterState::state_hash)));
             world.now += 100;
         }
     });

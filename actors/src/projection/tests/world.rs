@@ -19,7 +19,7 @@ use escapement_domain::record::{ChainHead, Record};
 use escapement_domain::response::{Accepted, CommandResponse, Rejection};
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::{Definition, Delivery, Overlap, Retry};
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::Stream;
 use escapement_domain::task::trigger::Trigger;
@@ -30,7 +30,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::super::ExecutionRow;
 use super::disk::FakeFiles;
-use crate::machine::{Applied, Machine};
+use crate::machine::{Applied, LocalReplica};
 use crate::ports::{Storage, Tree, Write};
 
 /// Runs a test where actors can be started.
@@ -41,7 +41,7 @@ pub(in super::super) fn local<T>(test: impl Future<Output = T>) -> T {
 
 /// A machine with the commands that it was given so far.
 pub(in super::super) struct World {
-    pub(in super::super) machine: Arc<Machine>,
+    pub(in super::super) machine: Arc<LocalReplica>,
     pub(in super::super) entries: Vec<(u64, Vec<Bytes>)>,
     pub(in super::super) now: i64,
     published: UnboundedReceiver<Applied>,
@@ -53,7 +53,7 @@ pub(in super::super) struct World {
 
 impl Default for World {
     fn default() -> Self {
-        let machine = Arc::new(Machine::default());
+        let machine = Arc::new(LocalReplica::default());
         let ((), published) = machine.subscribe(|_, _| ());
         let index = 0;
         let commands = 0;
@@ -122,7 +122,7 @@ impl World {
         let definition = &definition;
         let task = NewTask {
             task: TaskId(id),
-            rules: Box::new(Rules::of(definition)),
+            rules: Box::new(SchedulingRules::of(definition)),
             definition: Sealed::definition(definition),
             created_at: Timestamp(self.now),
             next: Some(Timestamp(self.now + 100)),
@@ -235,7 +235,7 @@ impl World {
     }
 
     /// Applies the same entries to another machine.
-    pub(in super::super) fn replayed_on(&self, machine: &Machine, from: u64) {
+    pub(in super::super) fn replayed_on(&self, machine: &LocalReplica, from: u64) {
         for (index, commands) in self.entries.iter().filter(|(index, _)| *index > from) {
             machine.apply(*index, commands).expect("of this version");
         }

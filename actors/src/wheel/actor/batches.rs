@@ -2,7 +2,7 @@
 
 use actix::fut::wrap_future;
 use actix::{ActorFutureExt as _, AsyncContext as _, Context};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::{RunningWheel, WheelActor};
@@ -107,7 +107,7 @@ impl RunningWheel {
         batch
     }
 
-    fn plan(&mut self, batch: &mut Batch, slot: u32, replica: &Replica, now: Timestamp) {
+    fn plan(&mut self, batch: &mut Batch, slot: u32, replica: &ClusterState, now: Timestamp) {
         match batch.plan(slot, replica, &mut self.timetables, now, Effort::Quick) {
             PlanOutcome::Due => {}
             PlanOutcome::Slow => {

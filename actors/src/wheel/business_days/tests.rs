@@ -7,7 +7,7 @@ use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 use escapement_domain::schedule::{BusinessDays, Roll};
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::{Definition, Overlap};
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::{Dst, Syntax, Trigger, TriggerOptions};
 use proptest::collection::{btree_set, vec};
@@ -50,7 +50,7 @@ impl Closing {
         definition.trigger_options = vec![options];
         definition.overlap = Overlap::Allow;
 
-        let rules = Box::new(Rules::of(&definition));
+        let rules = Box::new(SchedulingRules::of(&definition));
         let definition = Sealed::definition(&definition);
         closing.submit(Request::CreateTasks(vec![NewTask {
             task: TaskId(1),

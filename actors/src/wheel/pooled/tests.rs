@@ -8,7 +8,7 @@ use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::schedule::calendar::CalendarMode;
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -50,7 +50,7 @@ fn leader_with(tasks: &[(&str, bool)]) -> VirtualLeader {
         definition.calendars.extend(has_calendar.then(|| "holidays".to_owned()));
         let task = NewTask {
             task: TaskId(number),
-            rules: Box::new(Rules::of(&definition)),
+            rules: Box::new(SchedulingRules::of(&definition)),
             definition: Sealed::definition(&definition),
             created_at: Timestamp(0),
             next: Some(DUE),

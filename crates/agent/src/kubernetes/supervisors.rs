@@ -30,7 +30,7 @@ use super::gate;
 use super::job::{AGENT_LABEL, JobBuilder, NewJob, Terms, attempt_of, name_of, not_allowed};
 use super::pod_reader::PodReader;
 use super::status::{Status, text};
-use super::watch::{Change, Watch};
+use super::watch::{Watch, WatchEvent};
 use crate::journal::{PRIVATE, create_directory};
 use crate::settings::{HostSettings, host_name};
 use crate::spool::{SpoolReader, SpoolWriter};
@@ -88,13 +88,13 @@ impl OutputSink for Spool {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum WatchedResource {
     Job,
     Pod,
     Warning,
 }
 
-impl Kind {
+impl WatchedResource {
     fn lose(self, status: &mut Status) {
         match self {
             Self::Job if status.has_job => status.lose_job(),
@@ -134,7 +134,7 @@ impl JobSupervisors {
         });
         for (namespace, reader) in inner.api.settings.namespaces.iter().zip(&inner.pod_readers) {
             concurrency::spawn(reader.clone().serve(inner.api.clone(), namespace.clone()));
-            for kind in [Kind::Job, Kind::Pod, Kind::Warning] {
+            for kind in [WatchedResource::Job, WatchedResource::Pod, WatchedResource::Warning] {
                 let (listed, mut lists) = unbounded_channel();
                 concurrency::spawn(inner.clone().watch(namespace.clone(), kind, listed));
                 if let Some(Err(refusal)) = lists.recv().await {
@@ -166,26 +166,26 @@ impl Inner {
     async fn watch(
         self: Arc<Self>,
         namespace: String,
-        kind: Kind,
+        kind: WatchedResource,
         listed: UnboundedSender<Result<(), String>>,
     ) {
         let own = format!("{AGENT_LABEL}={}", self.agent_label);
         let (name, selector) = match kind {
-            Kind::Job => ("jobs", ("labelSelector", &*own)),
-            Kind::Pod => ("pods", ("labelSelector", &*own)),
-            Kind::Warning => ("events", ("fieldSelector", "type=Warning")),
+            WatchedResource::Job => ("jobs", ("labelSelector", &*own)),
+            WatchedResource::Pod => ("pods", ("labelSelector", &*own)),
+            WatchedResource::Warning => ("events", ("fieldSelector", "type=Warning")),
         };
         let path = collection(&namespace, name);
-        let report = |change: Change<'_>| match change {
-            Change::Put(object) => self.take(&namespace, kind, object, false),
-            Change::Deleted(object) => self.take(&namespace, kind, object, true),
-            Change::Listed(names) => {
+        let report = |change: WatchEvent<'_>| match change {
+            WatchEvent::Put(object) => self.take(&namespace, kind, object, false),
+            WatchEvent::Deleted(object) => self.take(&namespace, kind, object, true),
+            WatchEvent::Listed(names) => {
                 self.lose_others(&namespace, kind, names);
                 self.outages.lock().remove(&path);
                 // Only the start waits for it.
                 let _ = listed.send(Ok(()));
             }
-            Change::Failed(error) => {
+            WatchEvent::Failed(error) => {
                 if let ApiError { status: Some(401 | 403), message, .. } = error {
                     let _ = listed.send(Err(message.clone()));
                 }
@@ -200,15 +200,16 @@ impl Inner {
         Watch { api: &self.api, path: &path, selector, report: &report }.run().await;
     }
 
-    fn take(self: &Arc<Self>, namespace: &str, kind: Kind, object: &Value, is_deleted: bool) {
-        let subject = if kind == Kind::Warning { "involvedObject" } else { "metadata" };
+    fn take(self: &Arc<Self>, namespace: &str, kind: WatchedResource, object: &Value, is_deleted: bool) {
+        let subject = if kind == WatchedResource::Warning { "involvedObject" } else { "metadata" };
         let Some(id) = attempt_of(text(&object[subject]["name"])) else { return };
-        let is_unknown = kind != Kind::Warning && !is_deleted && !self.attempts.lock().contains_key(&id);
+        let is_unknown =
+            kind != WatchedResource::Warning && !is_deleted && !self.attempts.lock().contains_key(&id);
         if is_unknown && let Some(terms) = Terms::of(object) {
             tracing::info!(execution = %id.0, token = id.1, "reattaching to a Job");
             match self.follow(id, namespace.to_owned(), terms, None) {
                 // Jobs are listed first, so this Pod's may be gone. Its watch corrects that otherwise.
-                Ok(attempt) if kind == Kind::Pod => attempt.status.send_modify(Status::lose_job),
+                Ok(attempt) if kind == WatchedResource::Pod => attempt.status.send_modify(Status::lose_job),
                 Ok(_) => {}
                 Err(error) => tracing::error!(execution = %id.0, %error, "cannot store the output of a Job"),
             }
@@ -216,18 +217,18 @@ impl Inner {
         let Some(attempt) = self.attempt(id) else { return };
         attempt.status.send_modify(|status| {
             match kind {
-                Kind::Job => status.take_job(object),
-                Kind::Pod => status.take_pod(object, &attempt.terms.container),
-                Kind::Warning => status.take_warning(object),
+                WatchedResource::Job => status.take_job(object),
+                WatchedResource::Pod => status.take_pod(object, &attempt.terms.container),
+                WatchedResource::Warning => status.take_warning(object),
             }
-            status.has_pod |= kind == Kind::Pod && gate::position(object).is_none();
+            status.has_pod |= kind == WatchedResource::Pod && gate::position(object).is_none();
             if is_deleted {
                 kind.lose(status);
             }
         });
     }
 
-    fn lose_others(&self, namespace: &str, kind: Kind, names: &BTreeSet<String>) {
+    fn lose_others(&self, namespace: &str, kind: WatchedResource, names: &BTreeSet<String>) {
         let listed: BTreeSet<AttemptId> = names.iter().filter_map(|name| attempt_of(name)).collect();
         for attempt in self.attempts.lock().values().filter_map(|entry| entry.attempt.as_ref()) {
             if attempt.namespace == namespace && !listed.contains(&attempt.id) {

@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::job::{JobBuilder, NewJob, attempt_of, name_of};
 use super::logs::Cursor;
-use super::watch::{Change, Watch};
+use super::watch::{Watch, WatchEvent};
 use super::*;
 
 const ID: AttemptId = (ExecutionId(u128::MAX), u64::MAX);
@@ -206,8 +206,8 @@ async fn a_watch_survives_throttling_a_rotated_token_and_its_expiry() {
         }
     };
     let lists = parking_lot::Mutex::new(Vec::new());
-    let report = |change: Change<'_>| {
-        lists.lock().extend(if let Change::Listed(names) = change { Some(json!(names)) } else { None })
+    let report = |change: WatchEvent<'_>| {
+        lists.lock().extend(if let WatchEvent::Listed(names) = change { Some(json!(names)) } else { None })
     };
     let watch = Watch { api: &api, path: "jobs", selector: ("labelSelector", "a=b"), report: &report };
     tokio::select! {

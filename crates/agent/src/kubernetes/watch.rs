@@ -19,7 +19,7 @@ const WATCH_DELAY: Duration = Duration::from_millis(200);
 
 /// What a watch has learned.
 #[derive(Debug)]
-pub(super) enum Change<'a> {
+pub(super) enum WatchEvent<'a> {
     Put(&'a Value),
     Deleted(&'a Value),
     /// A list is complete, and had the objects with these names. Others may have been deleted unseen.
@@ -32,7 +32,7 @@ pub(super) struct Watch<'a> {
     pub(super) api: &'a Api,
     pub(super) path: &'a str,
     pub(super) selector: (&'a str, &'a str),
-    pub(super) report: &'a (dyn Fn(Change<'_>) + Sync),
+    pub(super) report: &'a (dyn Fn(WatchEvent<'_>) + Sync),
 }
 
 impl Watch<'_> {
@@ -40,7 +40,7 @@ impl Watch<'_> {
         let mut backoff = Backoff::default();
         loop {
             let Err(error) = self.follow(&mut backoff).await;
-            (self.report)(Change::Failed(&error));
+            (self.report)(WatchEvent::Failed(&error));
             backoff.wait(&error).await;
         }
     }
@@ -53,11 +53,11 @@ impl Watch<'_> {
             let page = self.api.call(Method::GET, self.path, &query, None).await?;
             for object in items(&page["items"]) {
                 names.insert(text(&object["metadata"]["name"]).to_owned());
-                (self.report)(Change::Put(object));
+                (self.report)(WatchEvent::Put(object));
             }
             next = text(&page["metadata"]["continue"]).to_owned();
             if next.is_empty() {
-                (self.report)(Change::Listed(&names));
+                (self.report)(WatchEvent::Listed(&names));
                 return Ok(text(&page["metadata"]["resourceVersion"]).to_owned());
             }
         }
@@ -81,8 +81,8 @@ impl Watch<'_> {
                     serde_json::from_slice(&line).map_err(|_| ApiError::unanswered("a watch was cut off"))?;
                 let object = &event["object"];
                 match text(&event["type"]) {
-                    "ADDED" | "MODIFIED" => (self.report)(Change::Put(object)),
-                    "DELETED" => (self.report)(Change::Deleted(object)),
+                    "ADDED" | "MODIFIED" => (self.report)(WatchEvent::Put(object)),
+                    "DELETED" => (self.report)(WatchEvent::Deleted(object)),
                     "BOOKMARK" => {}
                     _ => return Err(ApiError::unanswered(text(&object["message"]))),
                 }

@@ -13,7 +13,7 @@ use escapement_domain::timestamp::Timestamp;
 use serde::Serialize;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Outcome {
+pub(super) struct BacktestOutcome {
     pub(super) scheduled_at: Timestamp,
     pub(super) fired_at: Timestamp,
     pub(super) started_at: Option<Timestamp>,
@@ -32,7 +32,7 @@ pub(super) struct Outcome {
 /// The runs of one task, in the order of their events.
 #[derive(Debug, Default)]
 pub(super) struct TaskOutcomes {
-    pub(super) runs: Vec<Outcome>,
+    pub(super) runs: Vec<BacktestOutcome>,
     missed_deadlines: u64,
 }
 
@@ -66,7 +66,8 @@ pub struct Totals {
 
 impl TaskOutcomes {
     pub(super) fn totals(&self) -> Totals {
-        let count = |test: fn(&Outcome) -> bool| self.runs.iter().filter(|it| test(it)).count() as u64;
+        let count =
+            |test: fn(&BacktestOutcome) -> bool| self.runs.iter().filter(|it| test(it)).count() as u64;
         let (runs, waits) = (count(|it| it.status != Status::Skipped), self.runs.iter().map(|it| it.waited));
         let unfinished = count(|it| !it.status.is_final());
         Totals {
@@ -110,7 +111,7 @@ impl Outcomes {
                 let reason = if let Event::TaskSkipped { reason, .. } = event { Some(reason) } else { None };
                 let runs = &mut self.tasks.entry(task).or_default().runs;
                 self.open.extend(reason.is_none().then_some((id, (runs.len(), Some(at)))));
-                return runs.push(Outcome {
+                return runs.push(BacktestOutcome {
                     scheduled_at: if matches!(occurrence, Occurrence::Timer { .. }) {
                         at
                     } else {

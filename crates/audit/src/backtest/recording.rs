@@ -8,7 +8,7 @@ use escapement_domain::agent::AgentEvent;
 use escapement_domain::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::command::{AttemptOutcome, Request};
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, PauseCause, PlacementEvent, RequeueCause};
-use escapement_domain::execution::binding::{Binding, StartOptions};
+use escapement_domain::execution::binding::{ExecutionInputs, StartOptions};
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
 use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
@@ -24,7 +24,7 @@ use super::outcomes::Outcomes;
 /// A task, its step, and that step's host or matrix item.
 pub(super) type WorkKey = (TaskId, Option<Arc<str>>, Option<Arc<str>>);
 
-pub(super) fn work_key(task: TaskId, binding: Option<&Binding>) -> WorkKey {
+pub(super) fn work_key(task: TaskId, binding: Option<&ExecutionInputs>) -> WorkKey {
     let item = binding.and_then(|it| it.host.clone().or_else(|| Some(it.matrix.as_ref()?.text()?.into())));
     (task, binding.and_then(|it| it.step.clone()), item)
 }

@@ -17,7 +17,7 @@ use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::start::StartRequest;
 use escapement_domain::task::definition::{Definition, Overlap};
 use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::{Rules, Timing};
+use escapement_domain::task::rules::{SchedulingRules, Timing};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -326,7 +326,7 @@ impl<'a> Replay<'a> {
             .unwrap_or(now);
         let timetable = Timetable::compile(&definition, task, created_at, Vec::new())
             .map_err(|error| error.to_string())?;
-        let (rules, sealed) = (Box::new(Rules::of(&definition)), Sealed::definition(&definition));
+        let (rules, sealed) = (Box::new(SchedulingRules::of(&definition)), Sealed::definition(&definition));
         let next = if created_at < recording.from {
             timetable.next_after(now)
         } else {

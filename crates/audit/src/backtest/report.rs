@@ -7,7 +7,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::timestamp::{Span, Timestamp};
 use serde::Serialize;
 
-use super::outcomes::{Outcome, Outcomes, TaskOutcomes, Totals};
+use super::outcomes::{BacktestOutcome, Outcomes, TaskOutcomes, Totals};
 use super::replay::Replay;
 use super::review::Review;
 use super::{Recording, TOLERANCE};
@@ -103,7 +103,7 @@ impl TaskDifference {
     }
 }
 
-fn runs_of(outcomes: &Outcomes, task: TaskId) -> &[Outcome] {
+fn runs_of(outcomes: &Outcomes, task: TaskId) -> &[BacktestOutcome] {
     outcomes.tasks.get(&task).map_or(&[], |it| &it.runs)
 }
 
@@ -135,7 +135,7 @@ fn fidelity(recorded: &Outcomes, replayed: &Outcomes) -> Fidelity {
             matched += u64::from(twin.is_some());
             let twin =
                 twin.filter(|it| it.status == run.status || !it.status.is_final() && !run.status.is_final());
-            let starts_alike = |it: &Outcome| {
+            let starts_alike = |it: &BacktestOutcome| {
                 it.started_at
                     .zip(run.started_at)
                     .map_or(it.started_at == run.started_at, |(a, b)| distance(a, b) <= TOLERANCE)

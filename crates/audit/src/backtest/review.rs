@@ -10,7 +10,7 @@ use escapement_domain::command::WorkerCapabilities;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::task::rules::{Requirement, SchedulingRules};
 use escapement_domain::timestamp::Span;
 use escapement_domain::workflow::Plan;
 
@@ -31,7 +31,7 @@ pub(super) struct Review {
 /// A task, or one of its steps.
 struct Part {
     step: Option<Arc<str>>,
-    rules: Arc<Rules>,
+    rules: Arc<SchedulingRules>,
     user: Option<String>,
     is_on_each_host: bool,
 }
@@ -54,8 +54,12 @@ fn user_of(action: &Action) -> Option<String> {
 
 fn parts(definition: &Definition) -> Vec<Part> {
     let user = user_of(&definition.action).filter(|_| !definition.has_steps());
-    let mut parts =
-        vec![Part { step: None, rules: Arc::new(Rules::of(definition)), user, is_on_each_host: false }];
+    let mut parts = vec![Part {
+        step: None,
+        rules: Arc::new(SchedulingRules::of(definition)),
+        user,
+        is_on_each_host: false,
+    }];
     for step in Plan::of(definition).steps {
         parts.push(Part {
             step: Some(step.name),
@@ -182,7 +186,7 @@ impl Review {
                     timeouts.attempts
                 ));
             }
-            let limit = |rules: &Rules| rules.execution_timeout.unwrap_or(Span(u64::MAX));
+            let limit = |rules: &SchedulingRules| rules.execution_timeout.unwrap_or(Span(u64::MAX));
             if limit(&part.rules) > limit(&today.rules) && timeouts.executions > 0 {
                 self.unpredictable.push(format!(
                     "whether the longer `execution_timeout` is enough for {name}. Executions that timed out ({}) are assumed to have been about to succeed",

@@ -9,7 +9,7 @@ use escapement_domain::codec::{self, CodecError};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Programs;
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::placement::Condition;
 use escapement_domain::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -47,7 +47,7 @@ impl SchedulingState {
 
     /// `None` if the tenant has too many tasks.
     #[must_use]
-    pub fn of(replica: &Replica, tenant: TenantId, at: Timestamp) -> Option<Self> {
+    pub fn of(replica: &ClusterState, tenant: TenantId, at: Timestamp) -> Option<Self> {
         if replica.tasks_of(tenant, None).nth(Self::TASKS_MAX).is_some() {
             return None;
         }

@@ -18,7 +18,7 @@ use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::response::Accepted;
 use escapement_domain::start::{NewJob, StartRequest};
 use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::{ApprovalDecision, WorkflowEvent, WorkflowRequest};
@@ -251,7 +251,8 @@ impl World {
         ));
         self.request(Request::PutGate { gate: db(), capacity: 1 });
         for definition in tasks {
-            let (task, rules) = (id_of(definition.name.unscoped()), Box::new(Rules::of(definition)));
+            let (task, rules) =
+                (id_of(definition.name.unscoped()), Box::new(SchedulingRules::of(definition)));
             let next = Timetable::compile(definition, task, START, Vec::new())
                 .expect("a schedule")
                 .next_after(START);

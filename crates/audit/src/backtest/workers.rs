@@ -13,9 +13,9 @@ use escapement_domain::execution::state::{Execution, Holder};
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::limits::LEASES_PER_COMMAND_MAX;
 use escapement_domain::record::{Hash, Record};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Accepted;
-use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::task::rules::{Requirement, SchedulingRules};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::workflow::{ApprovalDecision, WorkflowRequest};
@@ -36,7 +36,7 @@ enum Action {
 #[derive(Debug)]
 struct Open<'a> {
     work: Option<&'a Work>,
-    rules: Arc<Rules>,
+    rules: Arc<SchedulingRules>,
     /// Today's timeout, if the proposal changes it.
     old_timeout: Option<Span>,
     started_at: Option<Timestamp>,
@@ -202,7 +202,7 @@ impl<'a> Workers<'a> {
         }
     }
 
-    pub(super) fn take(&mut self, record: &Record, replica: &Replica) {
+    pub(super) fn take(&mut self, record: &Record, replica: &ClusterState) {
         let now = record.header.at;
         self.may_lease |= !matches!(record.event, Event::CommandAnswered { .. });
         match &record.event {

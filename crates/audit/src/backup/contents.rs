@@ -10,7 +10,7 @@ use std::io::{self, Read, Write};
 use std::sync::mpsc;
 
 use escapement_actors::event_log::{PruneGuard, pack};
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::pieces::{PieceReader, PieceWriter};
 use escapement_actors::ports::Entropy;
 use escapement_actors::projection::read_base;
@@ -18,7 +18,7 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::snapshot::Snapshot;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::{DataKeys, Vault, WrappedKeys};
@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::attempt_files::FileSource;
 use super::file::NewFile;
-use super::format::{Kind, Writer};
+use super::format::{SectionKind, Writer};
 use super::manifest::Manifest;
 use super::reading::Backup;
 
@@ -63,7 +63,7 @@ impl Contents {
     pub fn freeze(
         cluster: &str,
         now: Timestamp,
-        machine: &Machine,
+        machine: &LocalReplica,
         events: Events,
         hold: PruneGuard,
     ) -> Self {
@@ -146,7 +146,7 @@ impl Contents {
     fn write(self, to: &mut dyn Write, must_decode: bool) -> io::Result<()> {
         let Self { manifest, state, arrived_after, events, hold, key, files, uploads } = self;
         let mut writer = Writer::begin(to)?;
-        writer.section(Kind::Manifest, &[manifest.to_json().to_string().as_bytes()])?;
+        writer.section(SectionKind::Manifest, &[manifest.to_json().to_string().as_bytes()])?;
         if let Some((keys, wrapped)) = key {
             writer.encrypt(keys, &wrapped)?;
         }
@@ -157,7 +157,7 @@ impl Contents {
             let mut numbers = 0..;
             let mut next = || base.piece(numbers.next().unwrap_or(u64::MAX));
             let decode: Decode = |from| read_base(from).map(drop).map_err(|error| unreadable(&error));
-            write_pieces(&mut writer, Kind::Base, &mut next, must_decode.then_some(decode))?;
+            write_pieces(&mut writer, SectionKind::Base, &mut next, must_decode.then_some(decode))?;
         }
         for ((tenant, head), arrived_after) in (0..).map(TenantId).zip(chains).zip(arrived_after) {
             let pruned = hold.base().map(|base| base.header().chain(tenant).0);
@@ -166,14 +166,14 @@ impl Contents {
         }
         drop(hold);
         if files.is_some() {
-            writer.section(Kind::HasFiles, &[])?;
+            writer.section(SectionKind::HasFiles, &[])?;
         }
         for files in files.into_iter().chain(uploads) {
             for tenant in tenants.clone() {
-                files(tenant, &mut |file| writer.section(Kind::File, &[&codec::encode(&file)]))?;
+                files(tenant, &mut |file| writer.section(SectionKind::File, &[&codec::encode(&file)]))?;
             }
         }
-        writer.section(Kind::End, &[])
+        writer.section(SectionKind::End, &[])
     }
 }
 
@@ -193,8 +193,13 @@ fn write_state(writer: &mut Writer<'_>, state: Snapshot, must_decode: bool) -> i
         pieces.finish()
     })?;
 
-    let decode: Decode = |from| Replica::restore(from).map(drop).map_err(|error| unreadable(&error));
-    write_pieces(writer, Kind::State, &mut || Ok(receiver.recv().ok()), must_decode.then_some(decode))?;
+    let decode: Decode = |from| ClusterState::restore(from).map(drop).map_err(|error| unreadable(&error));
+    write_pieces(
+        writer,
+        SectionKind::State,
+        &mut || Ok(receiver.recv().ok()),
+        must_decode.then_some(decode),
+    )?;
     encoder.join().map_err(|_| io::Error::other("internal error while encoding the state"))?
 }
 
@@ -204,7 +209,7 @@ type Decode = fn(&mut dyn Read) -> io::Result<()>;
 /// Writes each piece as a section when `decode` reads it, so that the receiver sees no pause.
 fn write_pieces(
     writer: &mut Writer<'_>,
-    kind: Kind,
+    kind: SectionKind,
     next: &mut dyn FnMut() -> io::Result<Option<Vec<u8>>>,
     decode: Option<Decode>,
 ) -> io::Result<()> {
@@ -243,7 +248,7 @@ fn write_chain(
         let Some(last) = last else { return Err(broken("some are missing")) };
         written = ChainHead { sequence: last.header.sequence, hash: last.hash };
         for (first, block) in pack(&records) {
-            writer.section(Kind::Events, &[&tenant.0.to_be_bytes(), &first.to_be_bytes(), &block])?;
+            writer.section(SectionKind::Events, &[&tenant.0.to_be_bytes(), &first.to_be_bytes(), &block])?;
         }
     }
     if written == head { Ok(()) } else { Err(broken("they do not lead to this state")) }

@@ -35,7 +35,7 @@ const ENCRYPTION_BYTES_MAX: usize = 1_024;
 /// The type of a section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Kind {
+pub enum SectionKind {
     /// The manifest; the first section.
     Manifest = 1,
     /// The next piece of the state.
@@ -57,7 +57,7 @@ pub enum Kind {
 /// Size of an event block's header: its tenant, and the sequence of its first record.
 pub(super) const EVENTS_HEAD: usize = 12;
 
-impl Kind {
+impl SectionKind {
     const ALL: [Self; 8] = [
         Self::Manifest,
         Self::State,
@@ -92,13 +92,13 @@ impl<'a> Writer<'a> {
 
     /// Encrypts all following sections.
     pub(super) fn encrypt(&mut self, keys: DataKeys, wrapped: &WrappedKeys) -> io::Result<()> {
-        self.section(Kind::Key, &[wrapped.to_string().as_bytes()])?;
+        self.section(SectionKind::Key, &[wrapped.to_string().as_bytes()])?;
         self.keys = Some(keys);
         Ok(())
     }
 
     /// Writes one section, whose content is the concatenation of the given parts.
-    pub fn section(&mut self, kind: Kind, content: &[&[u8]]) -> io::Result<()> {
+    pub fn section(&mut self, kind: SectionKind, content: &[&[u8]]) -> io::Result<()> {
         let length: usize = content.iter().map(|part| part.len()).sum();
         if length > CONTENT_BYTES_MAX {
             return Err(io::Error::other(format!("a section of {length} bytes cannot be written")));
@@ -106,8 +106,8 @@ impl<'a> Writer<'a> {
         let mut bytes = Vec::with_capacity(length + HEAD + ENCRYPTION_BYTES_MAX);
         bytes.extend_from_slice(&[kind as u8, 0, 0, 0, 0]);
         content.iter().for_each(|part| bytes.extend_from_slice(part));
-        if let Some(keys) = self.keys.as_ref().filter(|_| kind != Kind::End) {
-            let clear = if kind == Kind::Events { EVENTS_HEAD } else { 0 };
+        if let Some(keys) = self.keys.as_ref().filter(|_| kind != SectionKind::End) {
+            let clear = if kind == SectionKind::Events { EVENTS_HEAD } else { 0 };
             Cipher::encrypt(keys, None, &kind.context(), &mut bytes, HEAD + clear)?;
         }
         let counted = u32::try_from(bytes.len() - HEAD).map_err(io::Error::other)?;
@@ -121,7 +121,7 @@ impl<'a> Writer<'a> {
 /// A section that was read, with the offset of its content.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Section {
-    pub(super) kind: Kind,
+    pub(super) kind: SectionKind,
     pub(super) at: u64,
     pub(super) content: Vec<u8>,
 }
@@ -172,7 +172,7 @@ impl<R: Read> Reader<R> {
                 return Err(BackupError::Damaged { at });
             }
             self.checksum = expected;
-            match Kind::ALL.into_iter().find(|known| *known as u8 == kind) {
+            match SectionKind::ALL.into_iter().find(|known| *known as u8 == kind) {
                 Some(kind) => return Ok(Section { kind, at, content }),
                 None if kind >= OPTIONAL => {}
                 None => return Err(BackupError::UnknownSection { kind }),
@@ -203,8 +203,8 @@ mod tests {
     fn written() -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut writer = Writer::begin(&mut bytes).expect("memory");
-        writer.section(Kind::State, &[b"one", b" and two"]).expect("memory");
-        writer.section(Kind::End, &[]).expect("memory");
+        writer.section(SectionKind::State, &[b"one", b" and two"]).expect("memory");
+        writer.section(SectionKind::End, &[]).expect("memory");
         bytes
     }
 
@@ -216,7 +216,7 @@ mod tests {
             bytes[usize::try_from(section.at).expect("small")..][..section.content.len()]
         );
         let end = reader.section()?;
-        assert_eq!((end.kind, reader.is_at_end().expect("memory")), (Kind::End, true));
+        assert_eq!((end.kind, reader.is_at_end().expect("memory")), (SectionKind::End, true));
         Ok(section.content)
     }
 
@@ -247,14 +247,14 @@ mod tests {
         bytes.extend_from_slice(&section);
         let checksum = crc32c::crc32c_append(checksum, &section);
         bytes.extend_from_slice(&checksum.to_be_bytes());
-        Writer { to: &mut bytes, checksum, keys: None }.section(Kind::End, &[]).expect("memory");
+        Writer { to: &mut bytes, checksum, keys: None }.section(SectionKind::End, &[]).expect("memory");
         bytes
     }
 
     #[test]
     fn an_unknown_section_is_skipped_only_if_optional() {
         let next = |kind| Reader::begin(&with(kind)[..]).expect("a beginning").section();
-        assert_eq!(next(u8::MAX).expect("skipped").kind, Kind::End);
+        assert_eq!(next(u8::MAX).expect("skipped").kind, SectionKind::End);
         assert!(matches!(next(OPTIONAL - 1), Err(BackupError::UnknownSection { kind: 127 })));
     }
 }

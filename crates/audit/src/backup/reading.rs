@@ -20,12 +20,12 @@ use escapement_actors::projection::read_base;
 use escapement_domain::codec;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::snapshot::SnapshotError;
 use escapement_security::{DataKeys, Vault, WrappedKeys, WrappedKeysError};
 
 use super::attempt_files::AttemptFile;
-use super::format::{CONTENT_BYTES_MAX, EVENTS_HEAD, Kind, Reader};
+use super::format::{CONTENT_BYTES_MAX, EVENTS_HEAD, Reader, SectionKind};
 use super::manifest::Manifest;
 
 /// The size of the read buffer.
@@ -94,7 +94,7 @@ impl From<HashChainError> for BackupError {
 /// The location of a section in the file.
 #[derive(Clone, Copy, Debug)]
 struct SectionLocation {
-    kind: Kind,
+    kind: SectionKind,
     at: u64,
     bytes: usize,
 }
@@ -147,7 +147,8 @@ impl Backup {
         let file = File::open(path)?;
         let mut reader = Reader::begin(BufReader::with_capacity(READ_BYTES, &file))?;
         let first = reader.section()?;
-        let manifest = (first.kind == Kind::Manifest).then(|| Manifest::read(&first.content)).flatten();
+        let manifest =
+            (first.kind == SectionKind::Manifest).then(|| Manifest::read(&first.content)).flatten();
         let manifest = manifest.ok_or(BackupError::Disordered("it has no valid manifest"))?;
         let mut state = Vec::new();
         let mut base = Vec::new();
@@ -158,11 +159,11 @@ impl Backup {
             let location =
                 SectionLocation { kind: section.kind, at: section.at, bytes: section.content.len() };
             match section.kind {
-                Kind::State => state.push(location),
-                Kind::Base => base.push(location),
-                Kind::HasFiles => has_files = true,
-                Kind::File => files.push(location),
-                Kind::Events => {
+                SectionKind::State => state.push(location),
+                SectionKind::Base => base.push(location),
+                SectionKind::HasFiles => has_files = true,
+                SectionKind::File => files.push(location),
+                SectionKind::Events => {
                     let (tenant, first) = parse_block_header(&section.content)
                         .ok_or(BackupError::Disordered("a block of events has no valid header"))?;
                     let at = location.at + EVENTS_HEAD as u64;
@@ -170,14 +171,14 @@ impl Backup {
                     let block = SectionLocation { at, bytes, ..location };
                     chains.entry(tenant).or_default().insert(first, block);
                 }
-                Kind::Key if wrapped.is_none() && state.is_empty() => {
+                SectionKind::Key if wrapped.is_none() && state.is_empty() => {
                     let text = String::from_utf8_lossy(&section.content);
                     wrapped = Some(text.parse::<WrappedKeys>()?);
                 }
-                Kind::Key => return Err(BackupError::Disordered("its key section is misplaced")),
-                Kind::End if reader.is_at_end()? => break,
-                Kind::End => return Err(BackupError::Disordered("it has trailing data")),
-                Kind::Manifest => return Err(BackupError::Disordered("it has two manifests")),
+                SectionKind::Key => return Err(BackupError::Disordered("its key section is misplaced")),
+                SectionKind::End if reader.is_at_end()? => break,
+                SectionKind::End => return Err(BackupError::Disordered("it has trailing data")),
+                SectionKind::Manifest => return Err(BackupError::Disordered("it has two manifests")),
             }
         }
         drop(reader);
@@ -224,17 +225,17 @@ impl Backup {
     ///
     /// # Errors
     /// [`BackupError::State`].
-    pub fn state(&self) -> Result<Replica, BackupError> {
-        Ok(Replica::restore(&mut self.contents(&self.state))?)
+    pub fn state(&self) -> Result<ClusterState, BackupError> {
+        Ok(ClusterState::restore(&mut self.contents(&self.state))?)
     }
 
     /// The state before the first event: empty, unless events were pruned.
     ///
     /// # Errors
     /// [`BackupError`] when it cannot be read.
-    pub(super) fn begin(&self) -> Result<(&BaseHeader, Replica), BackupError> {
+    pub(super) fn begin(&self) -> Result<(&BaseHeader, ClusterState), BackupError> {
         if self.base.is_empty() {
-            return Ok((&self.heading, Replica::default()));
+            return Ok((&self.heading, ClusterState::default()));
         }
         let read = read_base(&mut self.contents(&self.base));
         let (_, replica) =

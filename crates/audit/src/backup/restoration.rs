@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::event_log::Merged;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::persistence::Failure;
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, Files, History, Storage};
 use escapement_actors::projection::{Projections, Replayed, Until, fold};
@@ -24,7 +24,7 @@ use escapement_domain::codec;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
-use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
 use escapement_domain::shard::{ShardRequest, original_of};
 use escapement_domain::task::parameter_kinds::Upload;
 use escapement_domain::task::plan::TimetableError;
@@ -131,7 +131,7 @@ pub async fn restore(
     options: &RestoreOptions,
     target: RestoreTarget<'_>,
     extras: RestoreExtras,
-    relocations: impl FnOnce(&Replica) -> Vec<ShardRequest>,
+    relocations: impl FnOnce(&ClusterState) -> Vec<ShardRequest>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Restored, RestoreError> {
     let (RestoreTarget { foundation, storage, files, address }, backup) = (target, Arc::new(backup));
@@ -139,7 +139,7 @@ pub async fn restore(
     backup.begin()?;
     let (log_index, state) = backup.state_at(options)?;
     let at = state.logged();
-    let machine = Arc::new(Machine::default());
+    let machine = Arc::new(LocalReplica::default());
     machine.replace(log_index, state);
     backup.put_base(files.clone())?;
     let read_models = Projections::start(machine.clone(), storage, files)?;
@@ -183,7 +183,7 @@ pub async fn restore(
 async fn fill(
     read_models: &Projections,
     backup: Arc<Backup>,
-    machine: &Machine,
+    machine: &LocalReplica,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<(), RestoreError> {
     let ends: Vec<u64> =
@@ -225,7 +225,7 @@ async fn fill(
 
 /// Settles the work that the original cluster may have done since, entry by entry.
 async fn settle(
-    machine: &Machine,
+    machine: &LocalReplica,
     read_models: &Projections,
     options: &RestoreOptions,
     restored: &mut Restored,
@@ -282,7 +282,7 @@ fn restoration(now: Timestamp, restored: &Restored) -> Activity {
 
 impl Backup {
     /// The state at the requested point, and its log index.
-    fn state_at(&self, options: &RestoreOptions) -> Result<(u64, Replica), RestoreError> {
+    fn state_at(&self, options: &RestoreOptions) -> Result<(u64, ClusterState), RestoreError> {
         let whole = self.state()?;
         let Some(until) = options.until else { return Ok((self.manifest().log_index, whole)) };
         let until = self.point(until, options.tenant.as_deref(), &whole)?;
@@ -309,7 +309,7 @@ impl Backup {
         &self,
         until: ReplayUntil,
         tenant: Option<&str>,
-        state: &Replica,
+        state: &ClusterState,
     ) -> Result<Until, RestoreError> {
         let sequence = match until {
             ReplayUntil::Instant(instant) if instant > self.manifest().taken_at => {

@@ -9,7 +9,7 @@ use std::io;
 use std::ops::RangeInclusive;
 
 use escapement_actors::event_log::EventLog;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::persistence::Failure;
 use escapement_actors::projection::{Until, replay_with};
 use escapement_domain::identifier::TenantId;
@@ -58,7 +58,7 @@ pub fn rescue(
     });
     let replayed =
         replayed.map_err(|error| AuditError::Broken { tenant: archive.name(error.tenant), fault: error })?;
-    let machine = Machine::default();
+    let machine = LocalReplica::default();
     machine.replace(replayed_through, replayed.replica);
     let (later, next) = apply_entries(&machine, &log)?;
     let hold = archive.log().hold();
@@ -88,7 +88,7 @@ type RecordsByTenant = BTreeMap<TenantId, Vec<Record>>;
 
 /// Applies the entries that follow without a gap. Returns their records, and the first index that was not
 /// applied.
-fn apply_entries(machine: &Machine, log: &RescuedLog) -> Result<(RecordsByTenant, u64), Failure> {
+fn apply_entries(machine: &LocalReplica, log: &RescuedLog) -> Result<(RecordsByTenant, u64), Failure> {
     let ((), mut applied) = machine.subscribe(|_, _| ());
     let mut next = (machine.applied() + 1).max(log.first_kept);
     // Entries that were purged later are applied too, if they are still in the file.

@@ -3,7 +3,7 @@
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::timestamp::Timestamp;
 
-use super::ledger::Ledger;
+use super::ledger::FireReconciler;
 use super::{Fire, HostLedger, Range, Seed, TimerLedger};
 use crate::archive::{Archive, AuditError};
 
@@ -52,7 +52,7 @@ pub fn archived_fires(
     let mut as_of = base.as_ref().map_or(Timestamp::MIN, |state| state.logged());
     let mut ledgers = Vec::new();
     for tenant in heads.into_keys() {
-        let mut ledger = Ledger::new(options.range, options.task, FIRES_MAX);
+        let mut ledger = FireReconciler::new(options.range, options.task, FIRES_MAX);
         let mut timers = TimerLedger::new(options.range, options.task, FIRES_MAX);
         // The occurrences in a copy are counted where the tenant is active.
         let is_wanted =
@@ -80,7 +80,7 @@ pub fn archived_fires(
         }
     }
     progress(total, total);
-    let close = |(tenant, first, ledger, timers): (TenantId, u64, Ledger, TimerLedger)| -> Result<TenantFires, AuditError> {
+    let close = |(tenant, first, ledger, timers): (TenantId, u64, FireReconciler, TimerLedger)| -> Result<TenantFires, AuditError> {
         let mut fires = ledger.close(as_of)?;
         if let Some(mut hosts) = HostLedger::of(&fires) {
             for record in log.walk_from(tenant, first) {

@@ -8,7 +8,7 @@ use escapement_domain::task::definition::Misfire;
 use escapement_domain::timestamp::Timestamp;
 
 use super::period::Period;
-use super::timeline::{Cause, ManualOverride, MovedRun, Outcome, Scope, TaskTimeline};
+use super::timeline::{Cause, ManualOverride, MovedRun, RecordedOutcome, Scope, TaskTimeline};
 use super::{Fire, FireReason, FireStatus, ON_TIME, Range, Settled};
 
 /// An occurrence's status, its reason, and the event that settled it.
@@ -84,10 +84,10 @@ impl TaskTimeline {
         outcomes.retain(|at, _| !emitted.contains(at));
         let unexpected = outcomes.into_iter().map(|(at, (outcome, settled))| {
             let reason = match outcome {
-                Outcome::Fired { .. } => None,
-                Outcome::Skipped(reason) => Some(FireReason::Skip(reason)),
-                Outcome::Moved { to } => Some(FireReason::Moved { to }),
-                Outcome::Unjustified => Some(FireReason::Groundless),
+                RecordedOutcome::Fired { .. } => None,
+                RecordedOutcome::Skipped(reason) => Some(FireReason::Skip(reason)),
+                RecordedOutcome::Moved { to } => Some(FireReason::Moved { to }),
+                RecordedOutcome::Unjustified => Some(FireReason::Groundless),
             };
             classified(task, at, (FireStatus::Unexpected, reason, Some(settled)))
         });
@@ -106,20 +106,22 @@ impl TaskTimeline {
         let misfire = period.misfire;
         if let Some((outcome, settled)) = self.queried.outcomes.get(&instant) {
             let (status, reason) = match outcome {
-                Outcome::Skipped(reason) => (FireStatus::Skipped, Some(FireReason::Skip(reason.clone()))),
+                RecordedOutcome::Skipped(reason) => {
+                    (FireStatus::Skipped, Some(FireReason::Skip(reason.clone())))
+                }
                 // It may have been moved again since, or dropped.
-                Outcome::Moved { to } => {
+                RecordedOutcome::Moved { to } => {
                     let moved = self.changed(instant).unwrap_or(FireReason::Moved { to: *to });
                     (FireStatus::Skipped, Some(moved))
                 }
-                Outcome::Unjustified => (FireStatus::Missed, Some(FireReason::Groundless)),
-                Outcome::Fired { against: Some(reason), .. } => {
+                RecordedOutcome::Unjustified => (FireStatus::Missed, Some(FireReason::Groundless)),
+                RecordedOutcome::Fired { against: Some(reason), .. } => {
                     (FireStatus::Unexpected, Some(reason.clone()))
                 }
-                Outcome::Fired { .. } if self.was_early(instant, *settled) => {
+                RecordedOutcome::Fired { .. } if self.was_early(instant, *settled) => {
                     (FireStatus::OnTime, Some(FireReason::ClockAhead))
                 }
-                Outcome::Fired { held, .. } => {
+                RecordedOutcome::Fired { held, .. } => {
                     let paused = self.pause_over(due).is_some();
                     let latest = period.latest(instant);
                     fired(*held, due, latest, settled.at, misfire, paused)
@@ -188,13 +190,17 @@ impl TaskTimeline {
         let misfire = run.misfire;
         let paused = self.pause_over(run.to).is_some();
         let (status, reason) = match &run.outcome {
-            Outcome::Fired { held, .. } => fired(*held, run.to, run.to, run.settled.at, misfire, paused),
-            Outcome::Skipped(SkipReason::Missed) if paused => (FireStatus::Skipped, Some(FireReason::Paused)),
-            Outcome::Skipped(SkipReason::Missed) => {
+            RecordedOutcome::Fired { held, .. } => {
+                fired(*held, run.to, run.to, run.settled.at, misfire, paused)
+            }
+            RecordedOutcome::Skipped(SkipReason::Missed) if paused => {
+                (FireStatus::Skipped, Some(FireReason::Paused))
+            }
+            RecordedOutcome::Skipped(SkipReason::Missed) => {
                 (FireStatus::Missed, Some(FireReason::PassedOver(misfire.policy)))
             }
-            Outcome::Skipped(reason) => (FireStatus::Skipped, Some(FireReason::Skip(reason.clone()))),
-            Outcome::Moved { .. } | Outcome::Unjustified => {
+            RecordedOutcome::Skipped(reason) => (FireStatus::Skipped, Some(FireReason::Skip(reason.clone()))),
+            RecordedOutcome::Moved { .. } | RecordedOutcome::Unjustified => {
                 (FireStatus::Unexpected, Some(FireReason::Groundless))
             }
         };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use escapement_actors::projection::Reason;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::{AttemptEnded, Event, GiveUpCause};
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::record::Record;
@@ -258,7 +258,7 @@ impl HostLedger {
         }
     }
 
-    fn begin(&mut self, execution: ExecutionId, occurrence: Occurrence, binding: &Binding) {
+    fn begin(&mut self, execution: ExecutionId, occurrence: Occurrence, binding: &ExecutionInputs) {
         let Occurrence::Step { run, step, item, .. } = occurrence else { return };
         let Some(steps) = self.runs.get_mut(&run) else { return };
         let host = item.zip(binding.host.clone().or_else(|| binding.options.rollout_host.clone()));

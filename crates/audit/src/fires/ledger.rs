@@ -8,13 +8,13 @@ use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::{Loan, LoanEvent, LoanFact};
 use escapement_domain::change::ChangeEvent;
 use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::monitor::MonitorEvent;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::shard::ShardFact;
 use escapement_domain::task::definition::Definition;
@@ -53,7 +53,7 @@ pub enum ReconciliationError {
 
 /// A reconciliation in progress: consumes records in order, and is closed as of a given time.
 #[derive(Clone, Debug)]
-pub struct Ledger {
+pub struct FireReconciler {
     range: Range,
     most: usize,
     only: Option<TaskId>,
@@ -83,7 +83,7 @@ pub struct InitialTaskState<'a> {
     /// Its number of runs, if it has `max_runs`.
     pub runs: u32,
     /// Its manual overrides.
-    pub changes: Vec<(Timestamp, Change)>,
+    pub changes: Vec<(Timestamp, OccurrenceOverride)>,
     /// The calendars that it refers to.
     pub calendars: Vec<(Arc<str>, Arc<Calendar>)>,
 }
@@ -93,8 +93,8 @@ impl<'a> InitialTaskState<'a> {
     #[must_use]
     pub fn of(task: &Task, definition: &'a Definition, calendars: Vec<(Arc<str>, Arc<Calendar>)>) -> Self {
         let changes = task.activity.overrides.iter().map(|(at, change)| match change {
-            Override::Skip => (*at, Change::Skip),
-            Override::Move { to, .. } => (*at, Change::Move { to: *to }),
+            Override::Skip => (*at, OccurrenceOverride::Skip),
+            Override::Move { to, .. } => (*at, OccurrenceOverride::Move { to: *to }),
         });
         Self {
             definition,
@@ -108,7 +108,7 @@ impl<'a> InitialTaskState<'a> {
     }
 }
 
-impl Ledger {
+impl FireReconciler {
     /// A ledger for at most `most` occurrences in a range, of one task or of all.
     #[must_use]
     pub fn new(range: Range, only: Option<TaskId>, most: usize) -> Self {
@@ -131,7 +131,7 @@ impl Ledger {
     ///
     /// # Errors
     /// [`ReconciliationError::LetGo`] when the log starts after the start of the range.
-    pub fn begin(&mut self, tenant: TenantId, state: &Replica) -> Result<(), ReconciliationError> {
+    pub fn begin(&mut self, tenant: TenantId, state: &ClusterState) -> Result<(), ReconciliationError> {
         let begin = state.logged();
         if self.range.from < begin {
             return Err(ReconciliationError::LetGo { begin });

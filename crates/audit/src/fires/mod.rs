@@ -36,7 +36,7 @@ use escapement_domain::words::Words as _;
 
 pub use self::archived::{FiresOptions, TenantFires, archived_fires};
 pub use self::hosts::{HostException, HostLedger, HostOutcome, StepHosts};
-pub use self::ledger::{InitialTaskState, Ledger, ReconciliationError};
+pub use self::ledger::{FireReconciler, InitialTaskState, ReconciliationError};
 pub use self::seed::Seed;
 pub use self::timers::{FireTimer, ReconciledTimers, TimerLedger, TimerReason};
 

@@ -11,7 +11,7 @@ use escapement_actors::persistence::Failure;
 use escapement_actors::projection::read_base;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::shards::EXTRACTED;
 use escapement_domain::shard::{Place, ShardFact, decompress_part, original_of};
 
@@ -21,7 +21,7 @@ use crate::archive::{Archive, AuditError};
 #[derive(Debug)]
 pub struct Seed {
     /// A state that contains the tenant.
-    pub state: Arc<Replica>,
+    pub state: Arc<ClusterState>,
     /// The tenant's number in it.
     pub tenant: TenantId,
     /// The last record that it reflects.
@@ -33,7 +33,7 @@ impl Seed {
     ///
     /// # Errors
     /// [`Failure`] if it is unreadable.
-    pub fn base_state(base: Option<&StoredBase>) -> Result<Option<Arc<Replica>>, Failure> {
+    pub fn base_state(base: Option<&StoredBase>) -> Result<Option<Arc<ClusterState>>, Failure> {
         base.map(|base| read_base(&mut base.contents()).map(|(_, state)| Arc::new(state))).transpose()
     }
 
@@ -43,7 +43,7 @@ impl Seed {
     /// # Errors
     /// [`Failure`] if a record or the received state is unreadable.
     pub fn find(
-        base: Option<&Arc<Replica>>,
+        base: Option<&Arc<ClusterState>>,
         tenant: TenantId,
         pruned_through: u64,
         records: impl Iterator<Item = Result<Record, Failure>>,
@@ -75,7 +75,7 @@ impl Seed {
     /// As [`Seed::find`], for a tenant in an archive.
     pub fn in_archive(
         archive: &Archive,
-        base: Option<&Arc<Replica>>,
+        base: Option<&Arc<ClusterState>>,
         tenant: TenantId,
     ) -> Result<Option<Self>, AuditError> {
         let log = archive.log();
@@ -91,7 +91,7 @@ impl Seed {
                 _ if record.header.origin.is_some() => {}
                 Some(ShardFact::StateReceived(part)) => bytes.extend_from_slice(&decompress_part(part)),
                 Some(ShardFact::TakenOver { .. }) => {
-                    let state = Replica::restore(&mut bytes.as_slice());
+                    let state = ClusterState::restore(&mut bytes.as_slice());
                     let state = state.map_err(|error| Failure::Files(io::Error::other(error.to_string())))?;
                     return Ok(Some(Self {
                         state: Arc::new(state),

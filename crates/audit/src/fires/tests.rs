@@ -11,7 +11,7 @@ use escapement_domain::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use escapement_domain::record::{Hash, Record, RecordHeader};
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::trigger::{Dst, IfPast, Syntax, Trigger};
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -57,7 +57,7 @@ fn record(sequence: u64, at: Timestamp, event: Event) -> Record {
 
 /// A log that is written event by event.
 struct SyntheticLog {
-    ledger: Ledger,
+    ledger: FireReconciler,
     sequence: u64,
 }
 
@@ -65,12 +65,12 @@ impl SyntheticLog {
     /// The task is created at minute 0; minutes `from` to `to` are reconciled.
     fn of(definition: &Definition, from: i64, to: i64) -> Self {
         let range = Range { from: minute(from), to: minute(to) };
-        let mut log = Self { ledger: Ledger::new(range, None, 100), sequence: 0 };
+        let mut log = Self { ledger: FireReconciler::new(range, None, 100), sequence: 0 };
         let created = Event::TaskCreated {
             slot: 0,
             task: TASK,
             owner: "ann".into(),
-            rules: Box::new(Rules::of(definition)),
+            rules: Box::new(SchedulingRules::of(definition)),
             definition: Sealed::definition(definition),
             created_at: minute(0),
             next: None,
@@ -115,7 +115,7 @@ impl SyntheticLog {
     }
 
     fn changes(&mut self, definition: &Definition, at: i64) {
-        let rules = Box::new(Rules::of(definition));
+        let rules = Box::new(SchedulingRules::of(definition));
         let definition = Sealed::definition(definition);
         let next = FOLLOWING;
         self.add(minute(at), Event::TaskUpdated { slot: 0, task: TASK, version: 2, rules, definition, next });
@@ -305,13 +305,13 @@ fn jitter_delays_the_due_time_but_not_the_scheduled_time() {
 fn a_past_occurrence_is_expected_with_if_past_run() {
     let trigger = Trigger::Once { at: minute(-5), if_past: IfPast::Run };
     let range = Range { from: minute(-10), to: minute(10) };
-    let mut log = SyntheticLog { ledger: Ledger::new(range, None, 100), sequence: 0 };
+    let mut log = SyntheticLog { ledger: FireReconciler::new(range, None, 100), sequence: 0 };
     let once = definition(trigger);
     let created = Event::TaskCreated {
         slot: 0,
         task: TASK,
         owner: "ann".into(),
-        rules: Box::new(Rules::of(&once)),
+        rules: Box::new(SchedulingRules::of(&once)),
         definition: Sealed::definition(&once),
         created_at: minute(0),
         next: Some(minute(-5)),

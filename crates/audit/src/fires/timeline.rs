@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::change::Lineage;
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::event::{CorrectionEvent, Event, SkipReason};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
@@ -27,7 +27,7 @@ use escapement_domain::task::state::Override;
 
 /// The recorded outcome of one occurrence.
 #[derive(Clone, Debug)]
-pub(super) enum Outcome {
+pub(super) enum RecordedOutcome {
     /// It fired. `held` means that an earlier execution delayed it; `against` is why it should not have
     /// fired.
     Fired {
@@ -71,7 +71,7 @@ pub(super) struct MovedRun {
     /// Its original time.
     pub(super) at: Timestamp,
     pub(super) to: Timestamp,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: RecordedOutcome,
     pub(super) settled: Settled,
     pub(super) misfire: Misfire,
 }
@@ -98,7 +98,7 @@ pub(super) struct TaskTimeline {
 pub(super) struct RangeData {
     pub(super) periods: Vec<Period>,
     pub(super) pauses: Vec<(Timestamp, Timestamp)>,
-    pub(super) outcomes: BTreeMap<Timestamp, (Outcome, Settled)>,
+    pub(super) outcomes: BTreeMap<Timestamp, (RecordedOutcome, Settled)>,
     /// Keyed by their first occurrence.
     pub(super) passed: BTreeMap<Timestamp, SkippedRange>,
     pub(super) moved: Vec<MovedRun>,
@@ -248,10 +248,10 @@ impl TaskTimeline {
                 match occurrence {
                     Occurrence::Scheduled(instant) => {
                         let against = self.against(*instant, scope);
-                        self.settle(*instant, Outcome::Fired { held, against }, settled, scope.range);
+                        self.settle(*instant, RecordedOutcome::Fired { held, against }, settled, scope.range);
                     }
                     Occurrence::Moved(at) => {
-                        let outcome = Outcome::Fired { held, against: None };
+                        let outcome = RecordedOutcome::Fired { held, against: None };
                         self.settle_moved(*at, *scheduled_at, outcome, settled, scope.range);
                     }
                     // These count towards `max_runs`, but are not scheduled occurrences.
@@ -271,12 +271,12 @@ impl TaskTimeline {
                     Occurrence::Scheduled(instant) => {
                         let is_justified = *reason != SkipReason::ByHand
                             || self.overrides.get(instant) == Some(&ManualOverride::Skip);
-                        let skipped = || Outcome::Skipped(reason.clone());
-                        let outcome = if is_justified { skipped() } else { Outcome::Unjustified };
+                        let skipped = || RecordedOutcome::Skipped(reason.clone());
+                        let outcome = if is_justified { skipped() } else { RecordedOutcome::Unjustified };
                         self.settle(*instant, outcome, settled, scope.range);
                     }
                     Occurrence::Moved(at) => {
-                        let outcome = Outcome::Skipped(reason.clone());
+                        let outcome = RecordedOutcome::Skipped(reason.clone());
                         self.settle_moved(*at, *scheduled_at, outcome, settled, scope.range);
                     }
                     Occurrence::Manual(_)
@@ -292,17 +292,22 @@ impl TaskTimeline {
             }
             Event::Monitor(MonitorEvent::Due { occurrence, scheduled_at, .. }) => {
                 if let Occurrence::Moved(at) = occurrence {
-                    let outcome = Outcome::Fired { held: false, against: None };
+                    let outcome = RecordedOutcome::Fired { held: false, against: None };
                     self.settle_moved(*at, *scheduled_at, outcome, settled(None), scope.range);
                 } else {
-                    let outcome = Outcome::Fired { held: false, against: self.against(*scheduled_at, scope) };
+                    let outcome =
+                        RecordedOutcome::Fired { held: false, against: self.against(*scheduled_at, scope) };
                     self.settle(*scheduled_at, outcome, settled(None), scope.range);
                 }
                 self.count_run();
             }
             Event::TaskMoved { at, to, .. } => {
                 let is_justified = matches!(self.overrides.get(at), Some(ManualOverride::Move { to: requested, .. }) if requested == to);
-                let outcome = if is_justified { Outcome::Moved { to: *to } } else { Outcome::Unjustified };
+                let outcome = if is_justified {
+                    RecordedOutcome::Moved { to: *to }
+                } else {
+                    RecordedOutcome::Unjustified
+                };
                 self.settle(*at, outcome, settled(None), scope.range);
             }
             Event::TaskMissed { first, last, .. } => {
@@ -339,7 +344,7 @@ impl TaskTimeline {
         })
     }
 
-    fn settle(&mut self, instant: Timestamp, outcome: Outcome, settled: Settled, range: Range) {
+    fn settle(&mut self, instant: Timestamp, outcome: RecordedOutcome, settled: Settled, range: Range) {
         self.settled = self.settled.max(instant);
         if range.holds(instant) {
             self.queried.outcomes.insert(instant, (outcome, settled));
@@ -352,7 +357,7 @@ impl TaskTimeline {
         &mut self,
         at: Timestamp,
         to: Timestamp,
-        outcome: Outcome,
+        outcome: RecordedOutcome,
         settled: Settled,
         range: Range,
     ) {
@@ -361,7 +366,7 @@ impl TaskTimeline {
                 *ran = true;
                 outcome
             }
-            _ => Outcome::Unjustified,
+            _ => RecordedOutcome::Unjustified,
         };
         if range.holds(to) {
             self.queried.moved.push(MovedRun { at, to, outcome, settled, misfire: self.misfire });
@@ -389,11 +394,13 @@ impl TaskTimeline {
     }
 
     /// Applies or reverts a manual override.
-    pub(super) fn change(&mut self, at: Timestamp, change: Change) {
+    pub(super) fn change(&mut self, at: Timestamp, change: OccurrenceOverride) {
         match change {
-            Change::Skip => self.overrides.insert(at, ManualOverride::Skip),
-            Change::Move { to } => self.overrides.insert(at, ManualOverride::Move { to, ran: false }),
-            Change::Restore => self.overrides.remove(&at),
+            OccurrenceOverride::Skip => self.overrides.insert(at, ManualOverride::Skip),
+            OccurrenceOverride::Move { to } => {
+                self.overrides.insert(at, ManualOverride::Move { to, ran: false })
+            }
+            OccurrenceOverride::Restore => self.overrides.remove(&at),
         };
     }
 

@@ -10,7 +10,7 @@ use escapement_domain::event::{Event, SkipReason};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timer::{TimerEvent, TimerId};
 use escapement_domain::timestamp::Timestamp;
 
@@ -141,7 +141,7 @@ impl TimerLedger {
     ///
     /// # Errors
     /// [`ReconciliationError`] if there are too many, or the log starts after the start of the range.
-    pub fn begin(&mut self, tenant: TenantId, state: &Replica) -> Result<(), ReconciliationError> {
+    pub fn begin(&mut self, tenant: TenantId, state: &ClusterState) -> Result<(), ReconciliationError> {
         let Self { range, only, .. } = *self;
         if range.from < state.logged() {
             return Err(ReconciliationError::LetGo { begin: state.logged() });

@@ -95,7 +95,7 @@ fn with_shards(test: impl AsyncFnOnce(Shard, Shard)) {
         let definition = Definition { trigger, ..definition() };
         let task = NewTask {
             task: TaskId(1),
-            rules: Box::new(Rules::of(&definition)),
+            rules: Box::new(SchedulingRules::of(&definition)),
             definition: Sealed::definition(&definition),
             created_at: Timestamp(NOW),
             next: Some(Timestamp(NOW + EVERY)),
@@ -154,7 +154,7 @@ fn both_shards_verify_replay_and_back_up_after_a_move_there_and_back() {
                 );
                 assert_eq!(archive.incomplete_entry(), None);
                 let replayed = replay(&archive, &ReplayOptions::default(), &mut Vec::new(), &mut |_, _| {});
-                assert_eq!(replayed.expect("intact").state_hash, machine.read(Replica::state_hash));
+                assert_eq!(replayed.expect("intact").state_hash, machine.read(ClusterState::state_hash));
 
                 let expected = records(&archive, TenantId(2), 0);
                 let hold = archive.log().hold();
@@ -177,7 +177,7 @@ fn exports_checkpoints_and_proofs_are_the_same_after_a_move() {
         let before = east.archive().await;
         let old = checkpoint_of(&before);
         let events = exported(&before, &ExportOptions { tenant: Some("acme".into()), ..everything() });
-        let to = Some(east.driver.machine.read(Replica::logged).plus(Span(1)));
+        let to = Some(east.driver.machine.read(ClusterState::logged).plus(Span(1)));
         east.move_to(&mut west, 1, 0).await;
         let source = east.archive().await;
         let target = west.archive().await;

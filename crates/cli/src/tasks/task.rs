@@ -210,7 +210,7 @@ pub(crate) struct ListOptions {
     state: Option<State>,
     /// Only tasks of this kind
     #[arg(long, value_enum)]
-    kind: Option<Kind>,
+    kind: Option<TaskKindOption>,
     /// Only tasks with this label, such as team=qa
     #[arg(long, value_name = "NAME=VALUE")]
     label: Option<String>,
@@ -248,7 +248,7 @@ pub(crate) enum State {
 /// The kinds of tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
-pub(crate) enum Kind {
+pub(crate) enum TaskKindOption {
     TestExecution,
     Maintenance,
     Report,

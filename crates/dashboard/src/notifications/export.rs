@@ -1,6 +1,6 @@
 //! The open incidents of the notifications page as CSV.
 
-use escapement_domain::incident::Kind;
+use escapement_domain::incident::IncidentKind;
 use escapement_service::ProblemView;
 use escapement_service::notifications::IncidentView;
 
@@ -29,7 +29,7 @@ fn incident_cells(notification: &str, incident: &IncidentView) -> Vec<String> {
         notification.to_owned(),
         cell(incident.task),
         cell(incident.task.map(|_| &incident.subject)),
-        cell((incident.kind == Kind::Failure).then_some(incident.count)),
+        cell((incident.kind == IncidentKind::Failure).then_some(incident.count)),
         incident.since.to_string(),
         cell(incident.acknowledged.as_ref().map(|(_, by)| by)),
         incident.number.to_string(),
@@ -51,7 +51,7 @@ fn failing_task_cells(notification: &str, view: &ProblemView) -> Vec<String> {
         cell(by),
         String::new(),
         cell(view.name.as_ref()),
-        describe_problem(Kind::Failure, view.problem.failures),
+        describe_problem(IncidentKind::Failure, view.problem.failures),
         String::new(),
         by.map_or_else(|| "Open".into(), |by| format!("Acknowledged by {by}")),
     ]

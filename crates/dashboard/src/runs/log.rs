@@ -10,7 +10,7 @@ use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_api::request::Parameters;
 use escapement_service::ServiceError;
-use escapement_service::read_models::{ExecutionRow, LineStream, Outcome, OutputLine};
+use escapement_service::read_models::{AttemptEnding, ExecutionRow, LineStream, OutputLine};
 use futures::{StreamExt as _, stream};
 
 use super::log_reader::{LineBatch, LogReader};
@@ -198,7 +198,7 @@ impl LogView {
     ) -> Result<Self, PageError> {
         let attempt = request.attempt.unwrap_or(row.attempt);
         let outcome = row.attempts.iter().find(|it| it.number == attempt).map(|it| it.outcome);
-        let opens_at_start = request.is_search() || outcome == Some(Some(Outcome::Succeeded));
+        let opens_at_start = request.is_search() || outcome == Some(Some(AttemptEnding::Succeeded));
         let anchor = request.anchor.unwrap_or(if opens_at_start { WindowAnchor::From(1) } else { END });
         let split = match anchor {
             WindowAnchor::From(line) => line,

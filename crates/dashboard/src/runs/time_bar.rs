@@ -2,7 +2,7 @@
 
 use escapement_domain::execution::state::Status;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_service::read_models::{ExecutionQuery, ExecutionRow, Outcome};
+use escapement_service::read_models::{AttemptEnding, ExecutionQuery, ExecutionRow};
 use escapement_service::{Caller, Consistency};
 
 use crate::formatting::format_duration;
@@ -92,9 +92,9 @@ impl TimeBar {
             let class = match attempt.outcome {
                 None => "m-go",
                 _ if attempt.is_try() => "m-off",
-                Some(Outcome::Succeeded) => "m-ok",
-                Some(Outcome::Cancelled | Outcome::HandedBack) => "m-off",
-                Some(Outcome::Failed | Outcome::TimedOut | Outcome::Lost) => "m-no",
+                Some(AttemptEnding::Succeeded) => "m-ok",
+                Some(AttemptEnding::Cancelled | AttemptEnding::HandedBack) => "m-off",
+                Some(AttemptEnding::Failed | AttemptEnding::TimedOut | AttemptEnding::Lost) => "m-no",
             };
             let outcome = attempt.outcome_name().unwrap_or("running").replace('_', " ");
             let what = format!("attempt {} {outcome}", attempt.number);

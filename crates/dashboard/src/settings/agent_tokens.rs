@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use super::form::Control::{Labels, Lines, Number, Text};
 use super::form::{Field, Section};
 use super::listing::{self, Cell, Row};
-use super::{Change, Kind, Outcome, Setting, parse};
+use super::{Setting, SettingNotice, SettingPages, SubmittedSetting, parse};
 use crate::frame::{Page, Visitor};
 
 pub(crate) struct AgentTokens;
 
 impl Setting for AgentTokens {
-    const KIND: Kind = Kind {
+    const KIND: SettingPages = SettingPages {
         noun: "agent token",
         slug: "agent-tokens",
         screen: "Agent tokens",
@@ -48,7 +48,7 @@ impl Setting for AgentTokens {
         found.map(|(id, token)| json!(JoinToken::of(id, token))).ok_or_else(|| Self::KIND.missing(name))
     }
 
-    async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+    async fn save(visitor: &Visitor, change: SubmittedSetting<'_>) -> Result<Option<SettingNotice>, Problem> {
         let input = parse(&change.document, join_token)?;
         let (_, token) =
             visitor.call.service.agent_service().create_join_token(&visitor.caller, input).await?;
@@ -58,7 +58,7 @@ impl Setting for AgentTokens {
             visitor.call.site(),
             token.expose()
         );
-        Ok(Some(Outcome {
+        Ok(Some(SettingNotice {
             message: "Copy the token now. It is not shown again.".into(),
             values: vec![("Agent token", token.expose()), ("Command to run on the host", command)],
         }))

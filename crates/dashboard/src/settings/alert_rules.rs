@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 use super::form::Control::{Flag, Number, Select, Text};
 use super::form::{Field, Section};
 use super::notifications::task_scope;
-use super::{Change, Kind, Outcome, Setting, parse};
+use super::{Setting, SettingNotice, SettingPages, SubmittedSetting, parse};
 use crate::alerts::{host_label, metric_label};
 use crate::frame::Visitor;
 
 pub(crate) struct AlertRules;
 
 impl Setting for AlertRules {
-    const KIND: Kind = Kind {
+    const KIND: SettingPages = SettingPages {
         noun: "alert rule",
         slug: "alerts",
         screen: "Alerts",
@@ -75,7 +75,7 @@ impl Setting for AlertRules {
         Ok(json!(rule))
     }
 
-    async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+    async fn save(visitor: &Visitor, change: SubmittedSetting<'_>) -> Result<Option<SettingNotice>, Problem> {
         let rule = parse(&change.document, alert_rule)?;
         visitor.call.service.alert_service().put_alert(&visitor.caller, change.name, rule).await?;
         Ok(None)

@@ -12,13 +12,13 @@ use super::form::Control::{Checkboxes, Labels, Lines, Text};
 use super::form::{Field, Section};
 use super::key_operations::CONFIRM_PATH;
 use super::listing::{self, Cell, Row};
-use super::{Change, Kind, Outcome, Setting, invalid, parse};
+use super::{Setting, SettingNotice, SettingPages, SubmittedSetting, invalid, parse};
 use crate::frame::{Page, Visitor};
 
 pub(crate) struct ApiKeys;
 
 impl Setting for ApiKeys {
-    const KIND: Kind = Kind {
+    const KIND: SettingPages = SettingPages {
         noun: "API key",
         slug: "api-keys",
         screen: "API keys",
@@ -59,7 +59,10 @@ impl Setting for ApiKeys {
         found.map(|view| json!(ApiKey::from(view))).ok_or_else(|| Self::KIND.missing(name))
     }
 
-    async fn save(visitor: &Visitor, mut change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+    async fn save(
+        visitor: &Visitor,
+        mut change: SubmittedSetting<'_>,
+    ) -> Result<Option<SettingNotice>, Problem> {
         change.document["name"] = change.name.into();
         // The API requires the list, which is empty for a key that has only grants.
         if change.document["roles"].is_null() {
@@ -68,7 +71,7 @@ impl Setting for ApiKeys {
         let input = parse(&change.document, |node| api_key(node, &custom_roles(visitor)))?;
         check_names(&input.limits.calls).map_err(|(_, detail)| invalid("/calls", detail))?;
         let (_, key) = visitor.call.service.access_service().create_api_key(&visitor.caller, &input).await?;
-        Ok(Some(Outcome {
+        Ok(Some(SettingNotice {
             message: format!("Copy the key `{}` now. It is not shown again.", change.name),
             values: vec![("API key", key.text().to_owned())],
         }))

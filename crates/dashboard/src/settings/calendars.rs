@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 use super::form::Control::{Flag, Lines, Paragraph, Select, Text};
 use super::form::{Field, Section};
 use super::listing::{self, Cell, Row};
-use super::{Change, Kind, Outcome, Setting, parse};
+use super::{Setting, SettingNotice, SettingPages, SubmittedSetting, parse};
 use crate::frame::{Page, Visitor};
 
 pub(crate) struct Calendars;
 
 impl Setting for Calendars {
-    const KIND: Kind = Kind {
+    const KIND: SettingPages = SettingPages {
         noun: "calendar",
         slug: "calendars",
         screen: "Calendars",
@@ -50,14 +50,14 @@ impl Setting for Calendars {
         Ok(json!(Calendar::<CalendarBody>::of(&view)))
     }
 
-    async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+    async fn save(visitor: &Visitor, change: SubmittedSetting<'_>) -> Result<Option<SettingNotice>, Problem> {
         let input = parse(&change.document, calendar)?;
         let schedules = visitor.call.service.schedule_service();
         let (view, _) = schedules.put_calendar(&visitor.caller, change.name, input).await?;
 
         let warnings = schedules.calendar_warnings(&visitor.caller, &view);
         let message = visitor.zone.localize(&format!("Warning: {}.", warnings.join("; ")));
-        Ok((!warnings.is_empty()).then_some(Outcome { message, values: Vec::new() }))
+        Ok((!warnings.is_empty()).then_some(SettingNotice { message, values: Vec::new() }))
     }
 
     fn consequence(visitor: &Visitor, name: &str) -> String {

@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 
 use super::form::Control::{Lines, Number, Select, Text};
 use super::form::{Field, Section};
-use super::{Change, Kind, Outcome, Setting, invalid, parse, take_text};
+use super::{Setting, SettingNotice, SettingPages, SubmittedSetting, invalid, parse, take_text};
 use crate::frame::Visitor;
 
 pub(crate) struct Pools;
 
 impl Setting for Pools {
-    const KIND: Kind = Kind {
+    const KIND: SettingPages = SettingPages {
         noun: "pool",
         slug: "pools",
         screen: "Limits",
@@ -41,7 +41,7 @@ impl Setting for Pools {
         Ok(json!(Pool::of(&visitor.call.service, &visitor.caller, view)))
     }
 
-    async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+    async fn save(visitor: &Visitor, change: SubmittedSetting<'_>) -> Result<Option<SettingNotice>, Problem> {
         let mut pool = parse(&change.document, pool_definition)?;
         // The form shows all members, so an empty field removes them.
         pool.members.get_or_insert_default();
@@ -66,7 +66,7 @@ impl Setting for Pools {
 pub(crate) struct Limits;
 
 impl Setting for Limits {
-    const KIND: Kind = Kind {
+    const KIND: SettingPages = SettingPages {
         noun: "limit",
         slug: "limits",
         screen: "Limits",
@@ -109,7 +109,7 @@ impl Setting for Limits {
         Ok(document)
     }
 
-    async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+    async fn save(visitor: &Visitor, change: SubmittedSetting<'_>) -> Result<Option<SettingNotice>, Problem> {
         let input = parse(&change.document, |node| read::document(node, LimitCapacity::read))?;
         let gate = limit_named(visitor, change.name)?;
         let service = visitor.call.service.limit_service();

@@ -9,13 +9,13 @@ use super::api_keys::custom_roles;
 use super::form::Control::{Labels, Text};
 use super::form::{Field, Section};
 use super::listing::{self, Cell, Row};
-use super::{Change, Kind, Outcome, Setting, parse};
+use super::{Setting, SettingNotice, SettingPages, SubmittedSetting, parse};
 use crate::frame::{Page, Visitor};
 
 pub(crate) struct Grants;
 
 impl Setting for Grants {
-    const KIND: Kind = Kind {
+    const KIND: SettingPages = SettingPages {
         noun: "grant",
         slug: "grants",
         screen: "Grants",
@@ -44,7 +44,7 @@ impl Setting for Grants {
         found.map(|(_, stored)| json!(Grant::of(name, stored))).ok_or_else(|| Self::KIND.missing(name))
     }
 
-    async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+    async fn save(visitor: &Visitor, change: SubmittedSetting<'_>) -> Result<Option<SettingNotice>, Problem> {
         let wanted = parse(&change.document, wanted_grant)?;
         visitor
             .call

@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use super::form::Control::{Credential, Labels, Lines, Select, Text};
 use super::form::{Field, Section};
-use super::{Change, Kind, Outcome, OutcomePage, Setting, parse, take_text};
+use super::{OutcomePage, Setting, SettingNotice, SettingPages, SubmittedSetting, parse, take_text};
 use crate::confirm::Confirmation;
 use crate::frame::{Frame, Page, Visitor};
 
 pub(crate) struct Hooks;
 
 impl Setting for Hooks {
-    const KIND: Kind = Kind {
+    const KIND: SettingPages = SettingPages {
         noun: "hook",
         slug: "hooks",
         screen: "Hooks",
@@ -60,7 +60,10 @@ impl Setting for Hooks {
         Ok(json!(Hook::of(view, &visitor.call.site())))
     }
 
-    async fn save(visitor: &Visitor, mut change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+    async fn save(
+        visitor: &Visitor,
+        mut change: SubmittedSetting<'_>,
+    ) -> Result<Option<SettingNotice>, Problem> {
         // A mask that is left in the form would be refused once verification is turned off.
         if change.document["secret"] == MASK {
             take_text(&mut change.document, "secret");
@@ -80,9 +83,9 @@ impl Setting for Hooks {
     }
 }
 
-fn new_url(visitor: &Visitor, view: HookView) -> Outcome {
+fn new_url(visitor: &Visitor, view: HookView) -> SettingNotice {
     let hook = Hook::of(view, &visitor.call.site());
-    Outcome {
+    SettingNotice {
         message: format!("Enter this URL in the system that sends to `{}`. Keep it secret.", hook.name),
         values: hook.url.into_iter().map(|url| ("URL", url)).collect(),
     }

@@ -11,7 +11,9 @@ use escapement_service::{Caller, OwnedTasks};
 use super::api_keys::ApiKeys;
 use super::form::Control::{Checkboxes, Select, Text};
 use super::form::{Field, Form, Section};
-use super::{FormPage, Kind, Operation, Outcome, OutcomePage, Setting as _, Submission, invalid, parse};
+use super::{
+    FormPage, Operation, OutcomePage, Setting as _, SettingNotice, SettingPages, Submission, invalid, parse,
+};
 use crate::formatting::counted;
 use crate::frame::{Frame, Page, Visitor, see_other};
 
@@ -28,7 +30,7 @@ fn page(
     section: Section,
     operation: Operation,
 ) -> FormPage {
-    let kind = Kind { about, ..ApiKeys::KIND };
+    let kind = SettingPages { about, ..ApiKeys::KIND };
     let frame = Frame::new(kind.screen, title, visitor);
     FormPage { frame, kind, form: Form::new(vec![section]), edited: None, operation: Some(operation) }
 }
@@ -77,7 +79,7 @@ pub(crate) async fn rotate(visitor: Visitor, submission: Submission) -> Page {
     })
 }
 
-async fn new_secret(visitor: &Visitor, name: &str, form: &Form) -> Result<Outcome, Problem> {
+async fn new_secret(visitor: &Visitor, name: &str, form: &Form) -> Result<SettingNotice, Problem> {
     let input = parse(&form.document()?, |node| rotation(Some(node)))?;
     let (view, key) =
         visitor.call.service.access_service().rotate_api_key(&visitor.caller, name, input).await?;
@@ -85,7 +87,7 @@ async fn new_secret(visitor: &Visitor, name: &str, form: &Form) -> Result<Outcom
         Some(end) => format!("stays valid until {end}"),
         None => "is no longer valid".into(),
     };
-    Ok(Outcome {
+    Ok(SettingNotice {
         message: format!("Copy the key `{name}` now. It is not shown again. The previous secret {previous}."),
         values: vec![("API key", key.text().to_owned())],
     })

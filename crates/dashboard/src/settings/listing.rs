@@ -2,7 +2,7 @@
 
 use askama::Template;
 
-use super::Kind;
+use super::SettingPages;
 use crate::formatting::{DisplayTime, counted};
 use crate::frame::{Frame, Page, Visitor};
 use crate::paging::{LIST_BYTES_MAX, Pager, html_bytes};
@@ -49,7 +49,7 @@ pub(super) struct Row {
 #[template(path = "setting_list.html")]
 struct ListPage {
     frame: Frame,
-    kind: Kind,
+    kind: SettingPages,
     headline: String,
     notice: Option<String>,
     may_manage: bool,
@@ -59,7 +59,7 @@ struct ListPage {
 
 pub(super) fn show<T>(
     visitor: &Visitor,
-    kind: Kind,
+    kind: SettingPages,
     may_manage: bool,
     items: Vec<T>,
     row: impl Fn(T) -> Row,

@@ -40,7 +40,7 @@ const TASKS_NAMED_MAX: usize = 20;
 type Submission = web::Form<Vec<(String, String)>>;
 
 /// The names and paths of a kind of setting.
-pub(crate) struct Kind {
+pub(crate) struct SettingPages {
     noun: &'static str,
     /// Its forms are under `/settings/{slug}`.
     slug: &'static str,
@@ -52,7 +52,7 @@ pub(crate) struct Kind {
     is_credential: bool,
 }
 
-impl Kind {
+impl SettingPages {
     /// The path under which one setting is edited and deleted.
     pub(crate) fn path(&self, name: &str) -> String {
         format!("/settings/{}/{}", self.slug, utf8_percent_encode(name, ESCAPED_IN_PATH))
@@ -80,7 +80,7 @@ impl Kind {
 }
 
 /// A submitted setting.
-pub(crate) struct Change<'a> {
+pub(crate) struct SubmittedSetting<'a> {
     name: &'a str,
     document: Value,
     /// The document that it replaces; `None` for a new setting.
@@ -88,7 +88,7 @@ pub(crate) struct Change<'a> {
 }
 
 /// A message with values to copy, such as a new key.
-pub(crate) struct Outcome {
+pub(crate) struct SettingNotice {
     message: String,
     /// Labels and texts.
     values: Vec<(&'static str, String)>,
@@ -96,7 +96,7 @@ pub(crate) struct Outcome {
 
 /// A kind of setting.
 pub(crate) trait Setting {
-    const KIND: Kind;
+    const KIND: SettingPages;
     /// Whether a task uses the setting of this name, for a kind that can be deleted nevertheless.
     const IS_USED_BY: Option<fn(&Definition, &str) -> bool> = None;
 
@@ -114,7 +114,7 @@ pub(crate) trait Setting {
     async fn load(visitor: &Visitor, name: &str) -> Result<Value, Problem>;
 
     /// Stores it. Without an outcome to show, the browser returns to the list.
-    async fn save(visitor: &Visitor, change: Change<'_>) -> Result<Option<Outcome>, Problem>;
+    async fn save(visitor: &Visitor, change: SubmittedSetting<'_>) -> Result<Option<SettingNotice>, Problem>;
 
     /// What happens when it is deleted.
     fn consequence(visitor: &Visitor, name: &str) -> String;
@@ -126,7 +126,7 @@ pub(crate) trait Setting {
 #[template(path = "setting_form.html")]
 struct FormPage {
     frame: Frame,
-    kind: Kind,
+    kind: SettingPages,
     form: Form,
     edited: Option<Edited>,
     operation: Option<Operation>,
@@ -174,10 +174,10 @@ impl FormPage {
         }
     }
 
-    fn respond(mut self, visitor: &Visitor, saved: Result<Option<Outcome>, Problem>) -> HttpResponse {
+    fn respond(mut self, visitor: &Visitor, saved: Result<Option<SettingNotice>, Problem>) -> HttpResponse {
         match saved {
             Ok(None) => see_other(&format!("{}?saved={}", self.kind.list, self.kind.slug)),
-            Ok(Some(Outcome { message, values })) if values.is_empty() => {
+            Ok(Some(SettingNotice { message, values })) if values.is_empty() => {
                 let notice = Notice::new(format!("The {} was saved", self.kind.noun), vec![message]);
                 notice.show_on(self.kind.list, visitor.call.request())
             }
@@ -195,12 +195,12 @@ impl FormPage {
 #[template(path = "setting_outcome.html")]
 struct OutcomePage {
     frame: Frame,
-    kind: Kind,
-    outcome: Outcome,
+    kind: SettingPages,
+    outcome: SettingNotice,
 }
 
 impl OutcomePage {
-    fn new(visitor: &Visitor, kind: Kind, predicate: &str, outcome: Outcome) -> Self {
+    fn new(visitor: &Visitor, kind: SettingPages, predicate: &str, outcome: SettingNotice) -> Self {
         let frame = Frame::new(kind.screen, format!("The {} {predicate}", kind.noun), visitor);
         Self { frame, kind, outcome }
     }
@@ -217,14 +217,14 @@ pub(crate) async fn create<S: Setting>(visitor: Visitor, submission: Submission)
     Ok(page.respond(&visitor, saved))
 }
 
-async fn save_new<S: Setting>(visitor: &Visitor, form: &Form) -> Result<Option<Outcome>, Problem> {
+async fn save_new<S: Setting>(visitor: &Visitor, form: &Form) -> Result<Option<SettingNotice>, Problem> {
     let mut document = form.document()?;
     let name = S::take_name(visitor, &mut document)?;
     // The service's calls create or replace.
     match S::load(visitor, &name).await {
         Ok(_) => Err(invalid("/name", format!("the {} `{name}` already exists", S::KIND.noun))),
         Err(problem) if problem.status == StatusCode::NOT_FOUND => {
-            S::save(visitor, Change { name: &name, document, stored: None }).await
+            S::save(visitor, SubmittedSetting { name: &name, document, stored: None }).await
         }
         Err(problem) => Err(problem),
     }
@@ -248,7 +248,9 @@ pub(crate) async fn update<S: Setting>(visitor: Visitor, submission: Submission)
             "",
             "It was changed after you opened this form. Save again to overwrite that change.",
         )),
-        Ok(document) => S::save(&visitor, Change { name: &name, document, stored: Some(&stored) }).await,
+        Ok(document) => {
+            S::save(&visitor, SubmittedSetting { name: &name, document, stored: Some(&stored) }).await
+        }
         Err(problem) => Err(problem),
     };
     Ok(page.respond(&visitor, saved))
@@ -260,7 +262,7 @@ pub(crate) async fn confirm_delete<S: Setting>(visitor: Visitor) -> Page {
     if let Some(tasks @ 1..) = S::load(&visitor, &name).await?["tasks"].as_u64() {
         let users = super::formatting::counted(tasks as usize, "task uses", "tasks use");
         let message = format!("{users} `{name}`. It can be deleted when no task does.");
-        let outcome = Outcome { message, values: Vec::new() };
+        let outcome = SettingNotice { message, values: Vec::new() };
         return Ok(visitor.show(&OutcomePage::new(&visitor, kind, "is in use", outcome)));
     }
     let (usage, items) = dependent_tasks::<S>(&visitor, &name).await.unwrap_or_default();

@@ -1,7 +1,7 @@
 //! The form of a notification, with its channel and escalation steps.
 
 use escapement_api::problem::Problem;
-use escapement_domain::task::definition::{Definition, Kind as TaskKind};
+use escapement_domain::task::definition::{Definition, WorkKind as TaskKind};
 use escapement_domain::words::Words as _;
 use escapement_formats::json::ValidationError;
 use escapement_responses::notifications::Notification;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::form::Control::{Checkboxes, Credential, Flag, Labels, Lines, Number, Select, Text};
 use super::form::{Field, Section};
-use super::{Change, Kind, Outcome, Setting, invalid, parse};
+use super::{Setting, SettingNotice, SettingPages, SubmittedSetting, invalid, parse};
 use crate::frame::Visitor;
 
 const CHANNELS: [(&str, &str); 8] = [
@@ -31,7 +31,7 @@ const CREDENTIAL_HINT: &str = "The value, or `{{secrets.NAME}}`. `***` keeps the
 pub(crate) struct Notifications;
 
 impl Setting for Notifications {
-    const KIND: Kind = Kind {
+    const KIND: SettingPages = SettingPages {
         noun: "notification",
         slug: "notifications",
         screen: "Notifications",
@@ -86,7 +86,10 @@ impl Setting for Notifications {
         Ok(json!(notification))
     }
 
-    async fn save(visitor: &Visitor, mut change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+    async fn save(
+        visitor: &Visitor,
+        mut change: SubmittedSetting<'_>,
+    ) -> Result<Option<SettingNotice>, Problem> {
         let slots = collect_steps(&mut change)?;
         let relocate =
             |errors: Vec<ValidationError>| errors.into_iter().map(|error| at_slot(error, &slots)).collect();
@@ -158,7 +161,7 @@ fn in_words(event: &str) -> String {
 }
 
 /// Makes a list of the escalation steps that have a channel, and returns the place of each in the form.
-fn collect_steps(change: &mut Change<'_>) -> Result<Vec<usize>, Problem> {
+fn collect_steps(change: &mut SubmittedSetting<'_>) -> Result<Vec<usize>, Problem> {
     let stored = change.stored.unwrap_or(&Value::Null);
     let mut slots = Vec::new();
     let mut steps = Vec::new();

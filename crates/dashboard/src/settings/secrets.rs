@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 use super::form::Control::{Labels, Lines};
 use super::form::{Control, Field, Section};
 use super::listing::{self, Cell, Row};
-use super::{Change, Kind, Outcome, Setting, invalid, parse};
+use super::{Setting, SettingNotice, SettingPages, SubmittedSetting, invalid, parse};
 use crate::frame::{Page, Visitor};
 
 pub(crate) struct Secrets;
 
 impl Setting for Secrets {
-    const KIND: Kind = Kind {
+    const KIND: SettingPages = SettingPages {
         noun: "secret",
         slug: "secrets",
         screen: "Secrets",
@@ -51,7 +51,10 @@ impl Setting for Secrets {
         found.map(|view| json!(Secret::from(view))).ok_or_else(|| Self::KIND.missing(name))
     }
 
-    async fn save(visitor: &Visitor, mut change: Change<'_>) -> Result<Option<Outcome>, Problem> {
+    async fn save(
+        visitor: &Visitor,
+        mut change: SubmittedSetting<'_>,
+    ) -> Result<Option<SettingNotice>, Problem> {
         // The API keeps a scope that is left out, and refuses a document with no field.
         let has_value = change.document.get("value").is_some();
         let needs_scope = change.stored.is_some_and(|stored| !stored["allow"].is_null() || !has_value);

@@ -4,7 +4,7 @@
 
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_service::read_models::{ExecutionRow, Outcome};
+use escapement_service::read_models::{AttemptEnding, ExecutionRow};
 
 use super::Run;
 
@@ -85,9 +85,9 @@ impl TimeAxis {
             let class = match attempt.outcome {
                 None => "m-go",
                 _ if attempt.is_try() => "m-off",
-                Some(Outcome::Succeeded) => "m-ok",
-                Some(Outcome::Cancelled | Outcome::HandedBack) => "m-off",
-                Some(Outcome::Failed | Outcome::TimedOut | Outcome::Lost) => "m-no",
+                Some(AttemptEnding::Succeeded) => "m-ok",
+                Some(AttemptEnding::Cancelled | AttemptEnding::HandedBack) => "m-off",
+                Some(AttemptEnding::Failed | AttemptEnding::TimedOut | AttemptEnding::Lost) => "m-no",
             };
             bars.push(self.bar(class, attempt.started_at, attempt.finished_at));
             idle_since = attempt.finished_at;

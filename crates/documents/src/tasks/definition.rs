@@ -48,7 +48,7 @@ request_body! {
         #[schema(max_length = 4096)]
         description: String = optional(description) or String::new(),
         /// The kind of work. Default: `generic`.
-        kind: domain::Kind as Kind = optional(Field::word) or domain::Kind::default(),
+        kind: domain::WorkKind as Kind = optional(Field::word) or domain::WorkKind::default(),
         /// When it runs. A request may have a list of schedules and events, which is short for a trigger of type `schedules`, or none for a
         /// manual task.
         trigger: TriggerWithOptions as Trigger = required_among(|fields, errors| {

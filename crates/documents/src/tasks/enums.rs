@@ -45,7 +45,7 @@ macro_rules! in_documents {
 
 in_documents! {
     /// The kind of work that a task does.
-    pub Kind(domain::Kind);
+    pub Kind(domain::WorkKind);
     /// Whether a task fires.
     pub State(state::Phase);
     /// Which missed occurrences are run.

@@ -8,7 +8,7 @@ use escapement_domain::limits::CHAIN_TASKS_MAX;
 use escapement_domain::monitor::grace_of;
 use escapement_domain::task::definition::{Definition, Overlap};
 use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::trigger::{AfterCondition, Trigger};
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::Wait;
@@ -88,7 +88,7 @@ fn undated(definition: &Definition, find: Find<'_>) -> Option<String> {
             "`{name}` joins its tasks by order, so its runs count for no date; give it `by: date`"
         ));
     }
-    grace_of(&Rules::of(definition))
+    grace_of(&SchedulingRules::of(definition))
         .map(|_| format!("`{name}` is a monitor, and a ping has no business date"))
 }
 

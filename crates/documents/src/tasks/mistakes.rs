@@ -9,7 +9,7 @@ use escapement_domain::monitor;
 use escapement_domain::schedule::{FindCalendar, looks_like_quartz};
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::{Definition, Delivery};
-use escapement_domain::task::rules::{Rules, Timing};
+use escapement_domain::task::rules::{SchedulingRules, Timing};
 use escapement_domain::task::trigger::{Syntax, Trigger};
 use escapement_formats::json::{Field, ValidationError, ValidationErrors, escaped, shown};
 
@@ -62,7 +62,7 @@ pub fn errors_among_others(
     errors.extend(super::dropped_occurrences::errors(definition, find_calendar));
     for (position, name) in definition.calendars.iter().enumerate() {
         let is_plain = find_calendar(name).is_some_and(|calendar| !calendar.is_enforced());
-        if is_plain && Rules::of(definition).timing == Timing::Unscheduled {
+        if is_plain && SchedulingRules::of(definition).timing == Timing::Unscheduled {
             errors.push(ValidationError {
                 pointer: format!("/calendars/{position}"),
                 detail: format!(

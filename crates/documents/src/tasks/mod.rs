@@ -77,7 +77,7 @@ pub mod written;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::{Rules, Timing};
+use escapement_domain::task::rules::{SchedulingRules, Timing};
 use escapement_domain::task::state::Phase;
 use escapement_domain::timestamp::Timestamp;
 use serde_json::Value;
@@ -248,7 +248,7 @@ pub fn check_among(
 /// its position in the document.
 #[must_use]
 pub fn no_occurrence_error(definition: &Definition, place: &str, now: Timestamp) -> Option<ValidationError> {
-    let timing = Rules::of(definition).timing;
+    let timing = SchedulingRules::of(definition).timing;
     let timetable = Timetable::compile(definition, TaskId(0), now, Vec::new()).ok()?;
     if timing == Timing::Unscheduled || timetable.first(timing, now).is_some() {
         return None;

@@ -25,7 +25,7 @@ mod workflows;
 mod workspaces;
 
 use escapement_domain::limits::DEFINITION_BYTES_MAX;
-use escapement_domain::task::definition::{CircuitBreaker, Delivery, Kind, Misfire, Overlap, Retry};
+use escapement_domain::task::definition::{CircuitBreaker, Delivery, Misfire, Overlap, Retry, WorkKind};
 use escapement_domain::task::retry_on::{Numbers, RetryOn};
 use escapement_domain::task::trigger::{AfterCondition, Syntax, Trigger};
 use escapement_domain::timestamp::Span;
@@ -102,7 +102,7 @@ fn a_task_gets_the_documented_defaults() {
     assert_eq!(definition.timeout, Span::minutes(5));
     assert_eq!(definition.retry, Retry::NONE);
     assert_eq!(definition.misfire, Misfire::default());
-    assert_eq!((definition.priority, definition.kind), (5, Kind::Generic));
+    assert_eq!((definition.priority, definition.kind), (5, WorkKind::Generic));
     assert_eq!((definition.overlap, definition.delivery), (Overlap::Skip, Delivery::AtLeastOnce));
     assert_eq!(accepted(&with("/retry", json!({}))).retry, Retry::DEFAULT);
     let explicit = json!({ "max_attempts": 2, "multiplier": 1.5, "jitter": 0.05, "initial_delay": "250ms" });

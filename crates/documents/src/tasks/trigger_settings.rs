@@ -1,13 +1,15 @@
 //! Rejects the settings that a task's trigger would ignore.
 
 use escapement_domain::task::definition::{Definition, Misfire, Overlap};
-use escapement_domain::task::rules::{Rules, Timing};
+use escapement_domain::task::rules::{SchedulingRules, Timing};
 use escapement_domain::task::trigger::Trigger;
 use escapement_domain::timestamp::Span;
 use escapement_formats::json::{Field, ValidationErrors};
 
 pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
-    if definition.delete_after.is_some() && !matches!(Rules::of(definition).timing, Timing::Once { .. }) {
+    if definition.delete_after.is_some()
+        && !matches!(SchedulingRules::of(definition).timing, Timing::Once { .. })
+    {
         errors.add(task.pointer_to("delete_after"), "`delete_after` requires a trigger of type `once`");
     }
     if !matches!(definition.trigger, Trigger::Timer { .. }) {

@@ -9,7 +9,7 @@ use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::Day;
 use escapement_domain::rate::Rate;
 use escapement_domain::schedule::calendar::{NamedDays, Window};
-use escapement_domain::task::definition::Kind;
+use escapement_domain::task::definition::WorkKind;
 use escapement_domain::task::retry_on::Numbers;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_domain::words::Words as _;
@@ -216,8 +216,8 @@ macro_rules! encode_with_display {
 
 encode_with_display!(Arc<str>, Day, Deadline, NamedDays, Numbers, Rate, Span, TaskId, Timestamp, u64, Window);
 
-impl Encode<Kind> for String {
-    fn encode(kind: &Kind) -> impl Serialize {
+impl Encode<WorkKind> for String {
+    fn encode(kind: &WorkKind) -> impl Serialize {
         kind.word()
     }
 }

@@ -1,6 +1,6 @@
 //! Response types for changes to single occurrences, and for backfills.
 
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::state::Override;
 use escapement_domain::timestamp::Timestamp;
@@ -78,11 +78,11 @@ pub struct LeftOutOccurrence {
 
 impl OccurrenceOutcome {
     /// Converts a change to a task's occurrence at `at`.
-    pub fn of(task: TaskId, at: Timestamp, change: Change) -> Self {
+    pub fn of(task: TaskId, at: Timestamp, change: OccurrenceOverride) -> Self {
         let (action, to) = match change {
-            Change::Skip => (Deed::Skip, None),
-            Change::Move { to } => (Deed::Move, Some(to)),
-            Change::Restore => (Deed::Restore, None),
+            OccurrenceOverride::Skip => (Deed::Skip, None),
+            OccurrenceOverride::Move { to } => (Deed::Move, Some(to)),
+            OccurrenceOverride::Restore => (Deed::Restore, None),
         };
         Self { task_id: task.to_string(), change: OccurrenceChange { at, r#do: action, to } }
     }

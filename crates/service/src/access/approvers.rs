@@ -3,7 +3,7 @@
 //! An approval names a role, not permissions. An API key or a grant therefore counts only if the person who created it
 //! had that role: otherwise anyone who manages tokens could give it to themselves.
 
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_security::{Principal, Role};
 
 use super::AccessService;
@@ -19,7 +19,7 @@ pub(crate) fn has_role(roles: &[Role], required: &str) -> bool {
 }
 
 /// A principal's roles in its tenant, without those that its API key's creator lacked.
-pub(crate) fn vouched_roles(replica: &Replica, principal: &Principal) -> Vec<Role> {
+pub(crate) fn vouched_roles(replica: &ClusterState, principal: &Principal) -> Vec<Role> {
     let key = key_of(replica, &principal.tenant, &principal.subject);
     let is_vouched =
         |role: &&Role| key.is_none_or(|key| key.unvouched_roles.iter().all(|name| **name != *role.name()));

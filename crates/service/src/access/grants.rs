@@ -10,7 +10,7 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::grant::{GROUP_SUBJECT, Grant, StoredGrant};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Rejection;
 use escapement_domain::security::{API_KEY_SUBJECT, SecurityRequest};
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
@@ -138,7 +138,7 @@ impl<'a> AccessService<'a> {
             ));
         }
         may_give(caller, &granted)?;
-        let is_limited = |replica: &Replica| {
+        let is_limited = |replica: &ClusterState| {
             key_of(replica, caller.tenant(), &grant.subject)
                 .is_some_and(|key| key.limits.restricts_resources())
         };

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::security::API_KEY_SUBJECT;
 use escapement_domain::task::definition::Author;
 
@@ -16,7 +16,7 @@ use crate::tasks::authorship::label_limit;
 
 /// The labels of the grant under which the owner holds a definition; none if their own roles allowed it.
 pub(crate) fn granted_labels(
-    replica: &Replica,
+    replica: &ClusterState,
     tenant: &str,
     owner: &str,
     author: Option<&Author>,
@@ -31,7 +31,7 @@ pub(crate) fn granted_labels(
 }
 
 /// An API key's tasks have its current rights, so its labels count only while it has a grant on them.
-fn still_granted(replica: &Replica, tenant: &str, owner: &str, labels: Vec<Arc<str>>) -> Vec<Arc<str>> {
+fn still_granted(replica: &ClusterState, tenant: &str, owner: &str, labels: Vec<Arc<str>>) -> Vec<Arc<str>> {
     if labels.is_empty() || !owner.starts_with(API_KEY_SUBJECT) {
         return labels;
     }
@@ -48,7 +48,7 @@ fn still_granted(replica: &Replica, tenant: &str, owner: &str, labels: Vec<Arc<s
 /// Adds the owner's grant to the author that replaces `previous`. Every kind of action keeps it, because a rollback can
 /// bring back one that needs it.
 pub(crate) fn with_owner_grant(
-    replica: &Replica,
+    replica: &ClusterState,
     caller: &Caller,
     owner: &str,
     previous: Option<&Author>,

@@ -14,7 +14,7 @@ use escapement_domain::by_date::DateEvent;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::security::KeyLimits;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::name::{HIDDEN_NAME, StoredError, TaskName, error_for_reader, risk_for_reader};
@@ -153,7 +153,7 @@ impl Caller {
     }
 
     /// The name of a task, [`HIDDEN_NAME`] if it is hidden, or its id if it was deleted.
-    pub(crate) fn name_by_id(&self, replica: &Replica, tenant: TenantId, id: TaskId) -> String {
+    pub(crate) fn name_by_id(&self, replica: &ClusterState, tenant: TenantId, id: TaskId) -> String {
         match replica.task(tenant, id) {
             Some(task) => self.name_of(task).unwrap_or(HIDDEN_NAME).to_owned(),
             None => id.to_string(),

@@ -8,7 +8,7 @@ use escapement_domain::response::Rejection;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::name::HIDDEN_NAME;
-use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::task::rules::{Requirement, SchedulingRules};
 use escapement_domain::task::state::Task;
 use escapement_domain::workflow::Step;
 use escapement_formats::json::ValidationError;
@@ -185,7 +185,7 @@ impl<'a> AccessService<'a> {
         if !caller.is_limited() {
             return Vec::new();
         }
-        let rules = Rules::of(definition);
+        let rules = SchedulingRules::of(definition);
         let mut errors = Vec::new();
         let awaited = rules.after.iter().flat_map(|after| &after.tasks);
         let is_named = |task: &TaskId| names.values().any(|tasks| tasks.contains(task));

@@ -12,7 +12,7 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Rejection;
 use escapement_domain::task::state::PauseTerms;
 use escapement_formats::json::ValidationError;
@@ -57,7 +57,7 @@ pub struct AgentProblem {
 }
 
 impl AgentView {
-    fn of(replica: &Replica, tenant: Option<TenantId>, name: &Arc<str>, agent: &Arc<Agent>) -> Self {
+    fn of(replica: &ClusterState, tenant: Option<TenantId>, name: &Arc<str>, agent: &Arc<Agent>) -> Self {
         let attempts = agent.held.iter().filter_map(|(execution, held)| {
             let open = replica.execution(*execution).filter(|open| Some(open.tenant) == tenant)?;
             Some(AgentAttemptView {

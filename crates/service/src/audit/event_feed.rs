@@ -9,7 +9,7 @@ use std::time::Duration;
 use escapement_boxed::boxed;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::shard::Location;
 use escapement_security::Permission;
 
@@ -85,7 +85,7 @@ impl<'a> AuditService<'a> {
     /// The sequence number of a tenant's latest event; 0 if it has none.
     #[must_use]
     pub fn last_event(self, tenant: &str) -> u64 {
-        let head = |replica: &Replica| {
+        let head = |replica: &ClusterState| {
             let tenant = replica.tenant_number(tenant)?;
             Some(replica.tenants().get(tenant.0 as usize)?.head.sequence)
         };

@@ -10,12 +10,12 @@ use escapement_domain::change::Subject;
 use escapement_domain::command::{Idempotency, Request};
 use escapement_domain::identifier::TenantId;
 use escapement_domain::response::Rejection;
-use escapement_domain::start::{BackfillValues, StartRequest, Way};
+use escapement_domain::start::{BackfillValues, StartRequest, StartSource};
 use escapement_domain::task::definition::Overlap;
 
 use super::suppressed::Findings;
 use super::undo::refusal;
-use super::{Change, ChangeService, SuppressedOccurrences, Undone};
+use super::{ChangeService, LoggedChange, SuppressedOccurrences, Undone};
 use crate::caller::{Caller, fingerprint};
 use crate::error::ServiceError;
 
@@ -29,7 +29,7 @@ impl<'a> ChangeService<'a> {
         self,
         caller: &Caller,
         tenant: TenantId,
-        change: &Arc<Change>,
+        change: &Arc<LoggedChange>,
         mut subjects: Vec<Subject>,
         undone: &mut Undone,
     ) -> Result<(), ServiceError> {
@@ -88,7 +88,7 @@ impl<'a> ChangeService<'a> {
                 "before format 24 a backfill ignores `overlap`; finish the upgrade, or use `escapement task backfill`".into(),
             ));
         };
-        caller.may_start(Way::CatchUp, &self.task_service().require_task(&caller, task).await?)?;
+        caller.may_start(StartSource::CatchUp, &self.task_service().require_task(&caller, task).await?)?;
         self.execute(&caller, Intent::OfTask(task, request)).await.map(drop)
     }
 }

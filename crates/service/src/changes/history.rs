@@ -30,7 +30,7 @@ const PAGE_EVENTS: u64 = 128;
 
 /// One change.
 #[derive(Clone, Debug)]
-pub struct Change {
+pub struct LoggedChange {
     /// The sequence of its first event.
     pub id: u64,
     /// When it began.
@@ -64,7 +64,7 @@ pub struct ChangePart {
 #[derive(Clone, Debug, Default)]
 pub struct ChangePage {
     /// The changes.
-    pub items: Vec<Change>,
+    pub items: Vec<LoggedChange>,
     /// The sequence before which the next page begins.
     pub next: Option<u64>,
 }
@@ -131,7 +131,7 @@ impl ChangePart {
     }
 }
 
-impl Change {
+impl LoggedChange {
     pub(super) fn part(&self, subject: &Subject) -> Option<&ChangePart> {
         self.parts.binary_search_by(|part| part.subject.cmp(subject)).ok().map(|at| &self.parts[at])
     }
@@ -213,7 +213,7 @@ impl<'a> ChangeService<'a> {
             examined += 1;
             let records = self.records_of_change(&record)?;
             seen.extend(records.iter().map(|record| record.header.sequence));
-            if let Some(mut change) = Change::of(&records) {
+            if let Some(mut change) = LoggedChange::of(&records) {
                 change.parts.retain(|part| of.is_none_or(|subject| *subject == part.subject));
                 // A change is listed at its last event, which may be on an earlier page.
                 let is_listed = change.parts.iter().any(|part| part.last > sequence);
@@ -230,14 +230,18 @@ impl<'a> ChangeService<'a> {
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
-    pub async fn change(self, caller: &Caller, id: u64) -> Result<Option<Change>, ServiceError> {
+    pub async fn change(self, caller: &Caller, id: u64) -> Result<Option<LoggedChange>, ServiceError> {
         let mut change = self.whole_change(caller, id).await?;
         change.iter_mut().for_each(|change| change.hide_from(caller));
         Ok(change.filter(|change| !change.parts.is_empty()))
     }
 
     #[boxed('a)]
-    pub(super) async fn whole_change(self, caller: &Caller, id: u64) -> Result<Option<Change>, ServiceError> {
+    pub(super) async fn whole_change(
+        self,
+        caller: &Caller,
+        id: u64,
+    ) -> Result<Option<LoggedChange>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         let Some(tenant) =
@@ -250,7 +254,7 @@ impl<'a> ChangeService<'a> {
             let first = service.event_at(tenant, id)?.filter(|record| Subject::changed_by(record).is_some());
             let records =
                 first.map(|first| service.change_service().records_of_change(&first)).transpose()?;
-            Ok(records.and_then(|records| Change::of(&records)).filter(|change| change.id == id))
+            Ok(records.and_then(|records| LoggedChange::of(&records)).filter(|change| change.id == id))
         };
         self.offload(caller.tenant(), read).await
     }

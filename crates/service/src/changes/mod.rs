@@ -13,7 +13,7 @@ mod suppressed;
 mod undo;
 mod values;
 
-pub use self::history::{Change, ChangePage, ChangePart, UNDO_PREFIX};
+pub use self::history::{ChangePage, ChangePart, LoggedChange, UNDO_PREFIX};
 pub use self::suppressed::SuppressedOccurrences;
 pub use self::undo::{Reversal, UndoOptions, Undone};
 pub use self::values::notification_json;

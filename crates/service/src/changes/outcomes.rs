@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 
 use escapement_domain::change::Subject;
-use escapement_domain::command::Change as OccurrenceChange;
+use escapement_domain::command::OccurrenceOverride as OccurrenceChange;
 use escapement_domain::counting::RunRole;
 use escapement_domain::event::{Event, PauseCause};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::state::Stream;
 use escapement_domain::timestamp::Timestamp;
 
-use super::{Change, ChangeService};
+use super::{ChangeService, LoggedChange};
 use crate::audit::events::first_position;
 use crate::error::ServiceError;
 
@@ -36,7 +36,7 @@ pub(super) struct Present {
 }
 
 impl Present {
-    pub(super) fn of(replica: &Replica, tenant: TenantId, id: TaskId) -> Self {
+    pub(super) fn of(replica: &ClusterState, tenant: TenantId, id: TaskId) -> Self {
         let Some(task) = replica.task(tenant, id) else { return Self::default() };
         let pending = replica.work_under_way(task).into_iter().map(|(at, _)| at);
         let lent = replica.loan_of(task).and_then(|(_, loan)| loan.pending.iter().map(|it| it.at).min());
@@ -132,7 +132,7 @@ impl ChangeService<'_> {
     pub(super) fn outcomes(
         self,
         tenant: TenantId,
-        change: &Change,
+        change: &LoggedChange,
         task: TaskId,
         present: &Present,
         events_left: &mut usize,
@@ -195,7 +195,7 @@ impl ChangeService<'_> {
     fn has_earlier_pause(
         self,
         tenant: TenantId,
-        change: &Change,
+        change: &LoggedChange,
         task: TaskId,
     ) -> Result<bool, ServiceError> {
         let is_pause = |event: &Event| matches!(event, Event::TaskPaused { .. } | Event::TaskResumed { .. });

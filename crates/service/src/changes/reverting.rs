@@ -13,12 +13,12 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::CHANGES_PER_COMMAND_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::placement::ConcurrencyLimit;
 use escapement_domain::response::Rejection;
 use escapement_domain::start::StartRequest;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::state::{PauseTerms, Stream, Task};
 use escapement_domain::test_exemption::ExemptionChange;
 use escapement_formats::json;
@@ -189,7 +189,7 @@ impl<'a> ChangeService<'a> {
         tenant: TenantId,
         reversals: &[&Reversal],
     ) -> Result<TaskChangeRequests, ServiceError> {
-        let seen = self.deps.machine.read(Replica::revisions);
+        let seen = self.deps.machine.read(ClusterState::revisions);
         let with_ids = reversals
             .iter()
             .filter_map(|it| if let Subject::Task(id) = it.part.subject { Some((id, it)) } else { None });
@@ -320,7 +320,7 @@ fn stand_in(
         failures: 0,
         created_at: lineage.created_at,
         updated_at: lineage.created_at,
-        rules: Arc::new(Rules::of(&saved.definition.open_definition()?)),
+        rules: Arc::new(SchedulingRules::of(&saved.definition.open_definition()?)),
         definition: saved.definition.clone(),
         activity: Default::default(),
         stream: lineage.stream,

@@ -14,7 +14,7 @@ use escapement_domain::timestamp::Timestamp;
 
 use super::history::UNDO_PREFIX;
 use super::successors::Successors;
-use super::{Change, ChangeService};
+use super::{ChangeService, LoggedChange};
 use crate::error::ServiceError;
 use crate::read_models::Mark;
 
@@ -96,7 +96,7 @@ impl ChangeService<'_> {
         self,
         tenant: TenantId,
         tenant_name: &str,
-        change: &Change,
+        change: &LoggedChange,
         earlier: &BTreeMap<TaskId, Sealed>,
         successors: &mut Successors,
     ) -> Result<Sequel, ServiceError> {

@@ -12,7 +12,7 @@ use escapement_domain::task::name::TaskName;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Timestamp;
 
-use super::Change;
+use super::LoggedChange;
 use super::sequel::STAND_INS_MAX;
 use crate::error::ServiceError;
 
@@ -53,7 +53,7 @@ pub(super) struct Successors {
 impl Successors {
     /// `present` has the current definitions of the tenant's tasks, with their times of creation.
     pub(super) fn of(
-        change: &Change,
+        change: &LoggedChange,
         present: &BTreeMap<TaskId, (Timestamp, Sealed)>,
     ) -> Result<Self, ServiceError> {
         let mut successors = Self::default();

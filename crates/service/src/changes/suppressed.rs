@@ -14,18 +14,18 @@ use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::limits::BACKFILL_INSTANTS_MAX;
 use escapement_domain::monitor::grace_of;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::outcomes::{EVENTS_MAX, Outcomes, Present, Unknown};
 use super::sequel::{STAND_INS_MAX, Sequel, StandIn};
 use super::successors::Successors;
-use super::{Change, ChangeService};
+use super::{ChangeService, LoggedChange};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 use crate::read_models::Mark;
@@ -69,7 +69,7 @@ type Calendars = BTreeMap<Arc<str>, Arc<Calendar>>;
 struct Search {
     caller: Caller,
     tenant: TenantId,
-    change: Arc<Change>,
+    change: Arc<LoggedChange>,
     sequel: Sequel,
     /// Before and after the change.
     calendars: [Calendars; 2],
@@ -90,9 +90,9 @@ struct Affected {
 }
 
 fn affected_tasks(
-    replica: &Replica,
+    replica: &ClusterState,
     tenant: TenantId,
-    change: &Change,
+    change: &LoggedChange,
     subjects: &[Subject],
 ) -> Vec<Affected> {
     let mut tasks = BTreeSet::new();
@@ -132,7 +132,7 @@ fn affected_tasks(
 
 /// The timetable of a task that fires.
 fn timetable(task: &Affected, definition: &Definition, calendars: &Calendars) -> Option<Timetable> {
-    let rules = Rules::of(definition);
+    let rules = SchedulingRules::of(definition);
     // A monitor's job runs elsewhere, and a task with `max_runs` has its missing runs later.
     if grace_of(&rules).is_some() || rules.max_runs.is_some() {
         return None;
@@ -156,7 +156,7 @@ fn shifted_instants(instants: &[Timestamp], stand_in: &Outcomes, end: Timestamp)
 
 impl Search {
     /// Until when the change has applied to a task.
-    fn end(&self, task: TaskId, rules: &Rules) -> Timestamp {
+    fn end(&self, task: TaskId, rules: &SchedulingRules) -> Timestamp {
         let subjects = rules.calendars.iter().cloned().map(Subject::Calendar).chain([Subject::Task(task)]);
         let changed = subjects.filter(|subject| self.change.part(subject).is_some());
         changed
@@ -209,7 +209,7 @@ impl Search {
     fn examine(&mut self, service: ChangeService<'_>, task: &Affected) -> Result<(), ServiceError> {
         let before = task.definition.open_definition()?;
         let name = &self.caller.name_in_log(&before.name).to_owned();
-        let rules = Rules::of(&before);
+        let rules = SchedulingRules::of(&before);
         let end = self.end(task.id, &rules);
         let lacking = self.lacking(task, &before, end);
         if lacking.is_empty() {
@@ -269,7 +269,7 @@ impl Search {
             self.drop_unknown(name, &mut instants, restored_at, "the log was restored from an earlier copy");
         }
         if let Some(offline) = rules.offline.filter(|_| action == Some("deleted")) {
-            let until = Replica::loan_horizon(offline, self.change.at);
+            let until = ClusterState::loan_horizon(offline, self.change.at);
             self.drop_unknown(name, &mut instants, until, "its host could run it without the cluster");
         }
 
@@ -315,7 +315,7 @@ fn add_successors(
 }
 
 /// The tenant's calendars before and after a change.
-fn calendars_around(replica: &Replica, tenant: TenantId, change: &Change) -> [Calendars; 2] {
+fn calendars_around(replica: &ClusterState, tenant: TenantId, change: &LoggedChange) -> [Calendars; 2] {
     let current: Calendars =
         replica.calendars().of(tenant).map(|(name, it)| (name.clone(), it.calendar.clone())).collect_tree();
     let mut calendars = [current.clone(), current];
@@ -336,7 +336,7 @@ impl<'a> ChangeService<'a> {
         self,
         caller: &Caller,
         tenant: TenantId,
-        change: &Arc<Change>,
+        change: &Arc<LoggedChange>,
         subjects: &[Subject],
         is_reverted: bool,
     ) -> Result<Findings, ServiceError> {
@@ -399,7 +399,7 @@ impl<'a> ChangeService<'a> {
     fn recall_definition(
         self,
         tenant: TenantId,
-        change: &Change,
+        change: &LoggedChange,
         task: &mut Affected,
     ) -> Result<(), ServiceError> {
         let mark = Mark::ChangeOf(Subject::Task(task.id));

@@ -12,9 +12,9 @@ use escapement_domain::change::{Saved, Subject};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::{CustomRoles, Permission};
 use serde_json::Value;
@@ -149,7 +149,7 @@ impl<'a> ChangeService<'a> {
         Undone { reversals, notes, .. }: &mut Undone,
     ) {
         let reverted: BTreeSet<Subject> = reversals.iter().map(|it| it.part.subject.clone()).collect_tree();
-        let is_used = |replica: &Replica, subject: &Subject| {
+        let is_used = |replica: &ClusterState, subject: &Subject| {
             let mut others =
                 replica.tasks_of(tenant, None).filter(|task| !reverted.contains(&Subject::Task(task.id)));
             match subject {
@@ -185,7 +185,7 @@ impl<'a> ChangeService<'a> {
         if let cancelled @ 1.. = task.cancelled.map_or_else(|| self.cancelled_since(tenant, *id, at), Ok)? {
             losses.push(format!("does not repeat the executions that were cancelled with it: {cancelled}"));
         }
-        let rules = Rules::of(&task.definition.open_definition()?);
+        let rules = SchedulingRules::of(&task.definition.open_definition()?);
         if rules.listens.is_some() || rules.after.is_some() {
             losses.push("does not run for the events and predecessors that it has missed".into());
         }
@@ -252,7 +252,7 @@ impl<'a> ChangeService<'a> {
             _ => false,
         };
         // Before format 23, the event for a hook's new URL is the same as that for its creation.
-        let was_there = |replica: &Replica| {
+        let was_there = |replica: &ClusterState| {
             replica
                 .hooks()
                 .get(tenant, &subject.key())

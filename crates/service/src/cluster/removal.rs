@@ -9,7 +9,7 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_security::Permission;
 
 use super::ClusterService;
@@ -80,7 +80,7 @@ impl<'a> ClusterService<'a> {
             drains = matches!(error, ServiceError::Unknown | ServiceError::Behind);
         }
         if drains {
-            let is_idle = |replica: &Replica| {
+            let is_idle = |replica: &ClusterState| {
                 replica.workers().iter().all(|((other, _), worker)| *other != node || worker.held.is_empty())
             };
             let mut applied = machine.watch_applied();

@@ -18,15 +18,15 @@ use crate::error::ServiceError;
 pub(crate) type PlannedTasks<'a> = BTreeMap<TaskId, Option<&'a Definition>>;
 
 /// A change of a task, with its JSON Pointer.
-type Change = (Arc<str>, TaskChangeRequest);
+type PlacedChange = (Arc<str>, TaskChangeRequest);
 
-pub(crate) fn planned_tasks(changes: &[Change]) -> PlannedTasks<'_> {
+pub(crate) fn planned_tasks(changes: &[PlacedChange]) -> PlannedTasks<'_> {
     changes.iter().map(|(_, change)| (change.task(), change.definition())).collect_tree()
 }
 
 impl DateService<'_> {
     /// Checks the tasks as they will be after all of these changes.
-    pub(crate) fn check_changes(self, caller: &Caller, changes: &[Change]) -> Result<(), ServiceError> {
+    pub(crate) fn check_changes(self, caller: &Caller, changes: &[PlacedChange]) -> Result<(), ServiceError> {
         let planned = planned_tasks(changes);
         let mut faults = Vec::new();
         for (pointer, change) in changes {

@@ -5,7 +5,7 @@ use escapement_boxed::boxed;
 use escapement_domain::by_date::{DateRequest, KEPT_DAYS, is_forgotten};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::{Day, Entry};
-use escapement_domain::start::Way;
+use escapement_domain::start::StartSource;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
 
@@ -57,7 +57,7 @@ impl<'a> DateService<'a> {
             if !caller.reaches(&dependent) {
                 return refused("a task that you cannot see depends on this one".into());
             }
-            caller.may_start(Way::Manual, &dependent)?;
+            caller.may_start(StartSource::Manual, &dependent)?;
             let definition = dependent.definition.open_definition()?;
             if reads_result(dependent.id, &definition, task) {
                 return refused(format!(

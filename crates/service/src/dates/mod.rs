@@ -9,7 +9,7 @@ mod values;
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::Day;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::chains::tasks_document;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::{Axis, Plan};
@@ -59,7 +59,7 @@ impl DateService<'_> {
         row: &ExecutionRow,
         date: Day,
     ) -> Result<Option<String>, ServiceError> {
-        let read = |replica: &Replica| {
+        let read = |replica: &ClusterState| {
             let Some(after) = replica.chains().graph().after(row.tenant, row.task) else { return Ok(None) };
             let outcome = |task: &TaskId| Some((*task, replica.outcome_for_date(row.tenant, *task, date)?));
             let outcomes = after.tasks.iter().map(outcome).collect::<Option<Vec<_>>>();

@@ -13,7 +13,7 @@ use escapement_domain::counting::Closure;
 use escapement_domain::execution::state::Status;
 use escapement_domain::ledger::Reader;
 use escapement_domain::limits::BACKFILL_INSTANTS_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Span;
@@ -54,7 +54,7 @@ impl<'a> DateService<'a> {
     #[boxed('a)]
     pub async fn pass_finished_dates(self) -> bool {
         let mut is_done = true;
-        for date in self.deps.machine.read(Replica::passable_dates) {
+        for date in self.deps.machine.read(ClusterState::passable_dates) {
             if let Err(error) = self.pass_if_finished(&date).await {
                 let task = date.awaited.task;
                 tracing::warn!(%task, %error, "cannot check whether an awaited date is finished; will retry");

@@ -12,7 +12,7 @@ use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::ledger::Day;
 use escapement_domain::limits::COMMAND_BYTES_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::chains::StepOutcome;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timestamp::Span;
@@ -104,8 +104,9 @@ impl<'a> DateService<'a> {
                 let Some(first) = first.filter(|first| first.role().counts_for_date(first.occurrence)) else {
                     continue;
                 };
-                let by_clock =
-                    |replica: &Replica| replica.date_of(tenant, task, first.occurrence, first.scheduled_at);
+                let by_clock = |replica: &ClusterState| {
+                    replica.date_of(tenant, task, first.occurrence, first.scheduled_at)
+                };
                 let recorded = first.role().dates.map(|dates| dates.business);
                 let listed = || {
                     self.ledger_service()

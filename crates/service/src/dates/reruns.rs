@@ -12,7 +12,7 @@ use escapement_domain::counting::RunRole;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::Day;
 use escapement_domain::response::Rejection;
-use escapement_domain::start::Way;
+use escapement_domain::start::StartSource;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::task::state::{Phase, Task};
 
@@ -64,7 +64,7 @@ impl<'a> DateService<'a> {
         let RerunRequest { date, is_downstream, .. } = *request;
         self.barrier().await?;
         let first = self.task_service().require_task(caller, request.task).await?;
-        caller.may_start(Way::Manual, &first)?;
+        caller.may_start(StartSource::Manual, &first)?;
         self.require(Capability::DateDependencies, "reruns").await?;
         self.check_age(&first, request)?;
         self.await_history(caller.consistency).await?;
@@ -97,7 +97,7 @@ impl<'a> DateService<'a> {
                 continue;
             }
             if !entry.is_chained {
-                caller.may_start(Way::Manual, &task)?;
+                caller.may_start(StartSource::Manual, &task)?;
             } else if task.phase() == Phase::Paused
                 && !self.deps.machine.read(|replica| replica.is_held(&task))
             {

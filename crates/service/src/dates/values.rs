@@ -6,7 +6,7 @@ use escapement_domain::counting::Values;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::json::Json;
-use escapement_domain::ledger::Outcome;
+use escapement_domain::ledger::EntryOutcome;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameter_kinds::keeping_execution;
 use escapement_domain::task::parameters::by_name;
@@ -65,7 +65,8 @@ impl DateService<'_> {
         let verdicts = self.ledger_service().verdicts(caller.tenant(), task.id, date..=date)?;
         let outcome =
             self.deps.machine.read(|it| Some(it.outcome_for_date(task.tenant, task.id, date)?.clone()));
-        let listed = verdicts.entries.iter().filter(|entry| !matches!(entry.outcome, Outcome::Withheld(_)));
+        let listed =
+            verdicts.entries.iter().filter(|entry| !matches!(entry.outcome, EntryOutcome::Withheld(_)));
         let known = listed.filter_map(|entry| entry.execution(task.id)).next_back();
         let known = known.or(outcome.filter(|it| it.status == Status::Succeeded).map(|it| it.execution));
         rows.extend(known.map(|id| self.deps.read_models.execution(task.tenant, id)).transpose()?.flatten());

@@ -7,7 +7,7 @@ use escapement_domain::change::Subject;
 use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::start::StartEvent;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::timestamp::Timestamp;
 
 use super::queueing::EVENTS_PER_NOTE;
@@ -28,7 +28,7 @@ impl<'a> Tracer<'a> {
     pub(super) fn with_holds(
         &mut self,
         row: &ExecutionRow,
-        rules: Option<&Rules>,
+        rules: Option<&SchedulingRules>,
         wait: Range<Timestamp>,
         rest: ExplainRest<'_, 'a>,
     ) -> Result<Vec<Period>, ServiceError> {
@@ -61,7 +61,7 @@ impl<'a> Tracer<'a> {
     pub(super) fn with_holds_between_steps(
         &mut self,
         run: &ExecutionRow,
-        rules: Option<&Rules>,
+        rules: Option<&SchedulingRules>,
         path: Vec<Period>,
     ) -> Result<Vec<Period>, ServiceError> {
         let mut periods = Vec::new();
@@ -80,7 +80,7 @@ impl<'a> Tracer<'a> {
     fn freezes(
         &mut self,
         row: &ExecutionRow,
-        rules: Option<&Rules>,
+        rules: Option<&SchedulingRules>,
         mut wait: Range<Timestamp>,
     ) -> Result<Vec<Period>, ServiceError> {
         let own = BTreeSet::from_iter(rules.iter().flat_map(|it| it.calendars.iter().cloned()));

@@ -10,7 +10,7 @@ use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
 use escapement_domain::start::StartEvent;
 use escapement_domain::task::definition::Overlap;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -226,7 +226,7 @@ impl Tracer<'_> {
     pub(super) fn phases(
         &mut self,
         row: &ExecutionRow,
-        rules: Option<&Rules>,
+        rules: Option<&SchedulingRules>,
     ) -> Result<Vec<(Timestamp, Timestamp, Phase)>, ServiceError> {
         let (Some(mut from), end) = (row.fired_at, row.finished_at.unwrap_or(self.now)) else {
             return Ok(Vec::new());

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use escapement_actors::wheel::NOTE_RENEWAL;
 use escapement_domain::event::Event;
 use escapement_domain::replica::placement::{WaitNote, WaitsFor};
-use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::task::rules::{Requirement, SchedulingRules};
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::Period;
@@ -57,7 +57,7 @@ impl Tracer<'_> {
     pub(super) fn queueing(
         &mut self,
         row: &ExecutionRow,
-        rules: Option<&Rules>,
+        rules: Option<&SchedulingRules>,
         from: Timestamp,
         to: Timestamp,
     ) -> Result<Vec<Period>, ServiceError> {
@@ -110,7 +110,7 @@ impl Tracer<'_> {
     fn notes_of_line(
         &mut self,
         row: &ExecutionRow,
-        rules: &Rules,
+        rules: &SchedulingRules,
         from: Timestamp,
         to: Timestamp,
     ) -> Result<Vec<(Timestamp, WaitNote)>, ServiceError> {

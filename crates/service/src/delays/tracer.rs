@@ -12,7 +12,7 @@ use escapement_domain::replica::slots::Slots;
 use escapement_domain::schedule::jitter_of;
 use escapement_domain::task::definition::Overlap;
 use escapement_domain::task::name::HIDDEN_NAME;
-use escapement_domain::task::rules::{Requirement, Rules, Timing};
+use escapement_domain::task::rules::{Requirement, SchedulingRules, Timing};
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::{Plan, Wait, item_label};
 
@@ -29,7 +29,7 @@ use crate::read_models::{ExecutionQuery, ExecutionRow};
 const EVENTS_MAX: usize = 100_000;
 
 /// The rules and the steps of one version of a task.
-type Version = Option<(Arc<Rules>, Arc<Plan>)>;
+type Version = Option<(Arc<SchedulingRules>, Arc<Plan>)>;
 
 /// The reads of one explanation.
 pub(super) struct Tracer<'a> {
@@ -199,7 +199,7 @@ impl<'a> Tracer<'a> {
     }
 
     /// The rules with which it ran, or the task's current ones if that version has been pruned.
-    fn rules_of(&mut self, row: &ExecutionRow) -> Option<Arc<Rules>> {
+    fn rules_of(&mut self, row: &ExecutionRow) -> Option<Arc<SchedulingRules>> {
         if !self.versions.contains_key(&(row.task, row.task_version)) {
             let current = self.task(row.task);
             let stored = match current.filter(|task| task.version == row.task_version) {
@@ -215,7 +215,7 @@ impl<'a> Tracer<'a> {
                 stored.map(|it| it.definition).or_else(|| current?.definition.open_definition().ok());
             self.versions.insert(
                 (row.task, row.task_version),
-                definition.map(|it| (Arc::new(Rules::of(&it)), Arc::new(Plan::of(&it)))),
+                definition.map(|it| (Arc::new(SchedulingRules::of(&it)), Arc::new(Plan::of(&it)))),
             );
         }
         let (rules, plan) = self.versions.get(&(row.task, row.task_version))?.as_ref()?;
@@ -234,7 +234,7 @@ impl<'a> Tracer<'a> {
     fn before_fire(
         &mut self,
         row: &ExecutionRow,
-        rules: Option<&Rules>,
+        rules: Option<&SchedulingRules>,
         fired_at: Timestamp,
     ) -> Result<Vec<Period>, ServiceError> {
         let due = row.scheduled_at;
@@ -288,7 +288,7 @@ impl<'a> Tracer<'a> {
     fn saved_after_due(
         &self,
         row: &ExecutionRow,
-        rules: Option<&Rules>,
+        rules: Option<&SchedulingRules>,
     ) -> Result<Option<Timestamp>, ServiceError> {
         if !rules.is_some_and(|it| matches!(it.timing, Timing::Once { run_if_past: true, .. })) {
             return Ok(None);

@@ -11,7 +11,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::execution::filter::ExecutionFilter;
 use escapement_domain::grant::GROUP_SUBJECT;
 use escapement_domain::identifier::CommandId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::ValidationError;
@@ -129,7 +129,7 @@ impl<'a> ExecutionService<'a> {
         self.await_history(Consistency::Linearizable).await?;
         self.require(Capability::BulkOperations, "bulk operations").await?;
 
-        let logged = self.deps.machine.read(Replica::logged);
+        let logged = self.deps.machine.read(ClusterState::logged);
         let counted_at = counted_at.map_or(logged, |at| at.min(logged));
         self.await_applied_history().await?;
         let mut operation = BulkOperation::new(self.fresh_command(), action, filter.clone(), counted_at);

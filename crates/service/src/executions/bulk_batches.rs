@@ -13,7 +13,7 @@ use escapement_domain::bulk_operation::{
 use escapement_domain::codec;
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::COMMAND_BYTES_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Rejection;
 use escapement_domain::security::KeyLimits;
 use escapement_domain::timestamp::Timestamp;
@@ -162,7 +162,7 @@ impl<'a> ExecutionService<'a> {
         });
 
         let mut page = scan.await?;
-        let logged = self.deps.machine.read(Replica::logged);
+        let logged = self.deps.machine.read(ClusterState::logged);
         page.items.retain(|row| {
             was_counted(operation, row, logged)
                 && self.matches_blocked(&operation.filter, row.id)

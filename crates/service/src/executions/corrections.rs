@@ -9,11 +9,11 @@ use escapement_documents::tasks::given_values;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::json::Json;
 use escapement_domain::limits::{NAME_BYTES_MAX, PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX};
 use escapement_domain::response::Rejection;
-use escapement_domain::start::Way;
+use escapement_domain::start::StartSource;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::parameter_kinds::{ParameterKind, keeping_execution};
 use escapement_domain::task::parameters::{Parameter, by_name};
@@ -179,7 +179,7 @@ pub(crate) fn misfit(declared: &BTreeMap<String, Parameter>, mut values: Values)
 
 /// The binding of a retry, and the parameters whose values differ from those of the job.
 pub(crate) struct CorrectedBinding {
-    pub(crate) binding: Option<Arc<Binding>>,
+    pub(crate) binding: Option<Arc<ExecutionInputs>>,
     pub(crate) changed: BTreeSet<String>,
 }
 
@@ -222,8 +222,10 @@ impl ExecutionService<'_> {
         }
         let own = self.correction.as_deref().filter(|_| row.calling_run().is_none());
         if own.is_some() {
-            caller
-                .may_start(Way::Manual, self.task_service().find_task(caller.tenant(), row.task).as_ref())?;
+            caller.may_start(
+                StartSource::Manual,
+                self.task_service().find_task(caller.tenant(), row.task).as_ref(),
+            )?;
         }
         let own = own.filter(|correction| correction.changes_values());
         let is_redefined = version != row.task_version;

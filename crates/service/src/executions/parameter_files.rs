@@ -3,7 +3,7 @@
 use escapement_domain::execution::artifact::Artifact;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::json::Json;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::parameter_kinds::{
     FILES_DIRECTORY, ParameterKind, Upload, artifact_source, keeping_execution, passed_artifact,
 };
@@ -38,7 +38,7 @@ struct GivenFiles {
 }
 
 impl GivenFiles {
-    fn of(replica: &Replica, execution: ExecutionId) -> Option<Self> {
+    fn of(replica: &ClusterState, execution: ExecutionId) -> Option<Self> {
         let attempt = replica.attempt(execution)?;
         let (state, open) = (attempt.state, attempt.open);
         let whole_of = |open| state.step_of(open).map_or(open, |(whole, ..)| whole);

@@ -13,7 +13,7 @@ use escapement_domain::event::SkipReason;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::response::Rejection;
-use escapement_domain::start::Way;
+use escapement_domain::start::StartSource;
 use escapement_security::Permission;
 
 use super::ExecutionService;
@@ -436,7 +436,7 @@ impl<'a> ExecutionService<'a> {
         if caller.may_operate_task(task.as_ref()).is_ok() {
             return Ok(());
         }
-        caller.may_start(Way::Retry, task.as_ref())?;
+        caller.may_start(StartSource::Retry, task.as_ref())?;
         let first = self.find_execution(caller, row.run());
         if first.is_ok_and(|first| first.requesters().contains(&*caller.principal.subject)) {
             return Ok(());

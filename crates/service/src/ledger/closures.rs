@@ -115,7 +115,7 @@ impl LedgerService<'_> {
     }
 
     fn work_under_way(self, task: &Task) -> BTreeMap<Timestamp, Closure> {
-        let current = |replica: &escapement_domain::replica::Replica| {
+        let current = |replica: &escapement_domain::replica::ClusterState| {
             Some(replica.work_under_way(replica.task(task.tenant, task.id)?))
         };
         self.deps.machine.read(current).into_iter().flatten().collect_tree()

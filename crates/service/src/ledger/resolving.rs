@@ -8,7 +8,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::ledger::{Entry, REASON_BYTES_MAX, Resolution, Verdict};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::state::LastExecution;
 use escapement_domain::timestamp::Timestamp;
 
@@ -109,7 +109,7 @@ impl<'a> LedgerService<'a> {
         if !matches!(entry.verdict(), Verdict::Failed | Verdict::Missing) {
             return Ok(());
         }
-        let is_waiting = |replica: &Replica| {
+        let is_waiting = |replica: &ClusterState| {
             let task = replica.task(replica.tenant_number(caller.tenant())?, task)?;
             replica.work_under_way(task).into_iter().find(|(other, _)| *other == at)
         };

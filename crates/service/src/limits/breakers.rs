@@ -6,7 +6,7 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::placement::{Breaker, BreakerState};
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
@@ -90,7 +90,7 @@ impl<'a> LimitService<'a> {
 }
 
 impl BreakerView {
-    fn of(replica: &Replica, tenant: TenantId, target: &Arc<str>, known: &Breaker) -> Self {
+    fn of(replica: &ClusterState, tenant: TenantId, target: &Arc<str>, known: &Breaker) -> Self {
         Self {
             target: target.clone(),
             state: known.state,

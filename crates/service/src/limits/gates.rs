@@ -8,7 +8,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::rate::Rate;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::placement::{ConcurrencyLimit, LimitState};
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::timestamp::Timestamp;
@@ -174,7 +174,7 @@ impl<'a> LimitService<'a> {
 
 impl GateView {
     fn of(
-        replica: &Replica,
+        replica: &ClusterState,
         tenant: TenantId,
         gate: &ConcurrencyLimit,
         state: &LimitState,

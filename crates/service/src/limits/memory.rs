@@ -11,7 +11,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::{Client, Request};
 use escapement_domain::identifier::{NodeId, TenantId};
 use escapement_domain::memory::{MemoryLimits, MemoryRequest, MemorySettings, MemoryUsage};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Rejection;
 use escapement_formats::json::{Field, Node, ValidationError, read, request_body};
 use escapement_security::Permission;
@@ -63,7 +63,7 @@ pub struct MemoryView {
     pub accounts: Vec<(Arc<str>, MemoryUsage)>,
 }
 
-fn view(replica: &Replica, caller: &Caller) -> MemoryView {
+fn view(replica: &ClusterState, caller: &Caller) -> MemoryView {
     let sees_all = caller.may(Permission::ManageCluster).is_ok();
     let mut accounts = Vec::new();
     for (number, tenant) in (0..).map(TenantId).zip(replica.tenants()).skip(1) {

@@ -17,7 +17,7 @@ use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::monitor::{KeyDigest, MonitorRequest};
 use escapement_domain::record::Hash;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::rules::Requirement;
 use escapement_security::{Permission, code_of, is_code_of};
 
@@ -182,8 +182,9 @@ impl<'a> MonitorService<'a> {
     /// backup covers jobs that rarely ping. Returns once all are stored.
     #[boxed('a)]
     pub async fn store_migrated_ping_keys(self, secret: &[u8; 32]) {
-        let is_migrated =
-            |replica: &Replica| replica.supports(Capability::Monitors) && !replica.monitors().is_migrating();
+        let is_migrated = |replica: &ClusterState| {
+            replica.supports(Capability::Monitors) && !replica.monitors().is_migrating()
+        };
         loop {
             if self.deps.machine.read(is_migrated) && self.try_store_migrated_ping_keys(secret).await.is_ok()
             {
@@ -208,7 +209,7 @@ impl<'a> MonitorService<'a> {
     }
 
     fn generation(self, caller: &Caller, task: Option<TaskId>) -> u32 {
-        let read = |replica: &Replica| {
+        let read = |replica: &ClusterState| {
             replica.monitors().keys().generation(replica.tenant_number(caller.tenant())?, task)
         };
         self.deps.machine.read(read).unwrap_or(0)
@@ -234,7 +235,7 @@ impl<'a> MonitorService<'a> {
         generation: u32,
         digests: Vec<KeyDigest>,
     ) -> Result<(), ServiceError> {
-        let are_stored = |replica: &Replica| {
+        let are_stored = |replica: &ClusterState| {
             digests.iter().all(|digest| replica.monitors().keys().owner(digest).is_some())
         };
         if self.deps.machine.read(are_stored) {

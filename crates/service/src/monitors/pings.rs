@@ -13,7 +13,7 @@ use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::json::quoted;
 use escapement_domain::monitor::{self, MonitorRequest, Ping, PingOutcome, QUEUE, WORKER};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Rejection;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
@@ -75,7 +75,7 @@ pub fn ping_caller(tenant: &str, correlation_id: Arc<str>) -> Caller {
 }
 
 /// The name of the tenant that has a task.
-pub(crate) fn tenant_of(replica: &Replica, id: TaskId) -> Option<Arc<str>> {
+pub(crate) fn tenant_of(replica: &ClusterState, id: TaskId) -> Option<Arc<str>> {
     let mut tenants = (0..).map(TenantId).zip(replica.tenants());
     tenants.find(|(number, _)| replica.task(*number, id).is_some()).map(|(_, tenant)| tenant.name.clone())
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use escapement_actors::intent::Intent;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
-use escapement_domain::command::{AttemptOutcome, Change, ExecutionClaim, Request};
+use escapement_domain::command::{AttemptOutcome, ExecutionClaim, OccurrenceOverride, Request};
 use escapement_domain::execution::state::{Holder, Stage};
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::monitor::WORKER;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::task::rules::Requirement;
 use escapement_domain::task::state::Task;
@@ -64,7 +64,7 @@ impl MonitorService<'_> {
 
     /// The oldest execution of a task that waits for a ping.
     fn waiting(self, caller: &Caller, id: TaskId) -> Option<ExecutionId> {
-        let is_waiting = |replica: &Replica, execution: &ExecutionId| {
+        let is_waiting = |replica: &ClusterState, execution: &ExecutionId| {
             replica.execution(*execution).is_some_and(|open| match &open.stage {
                 Stage::Queued => true,
                 Stage::Running(grant) => {
@@ -91,7 +91,12 @@ impl MonitorService<'_> {
         let mut applied = self.deps.machine.watch_applied();
         match self
             .schedule_service()
-            .change_occurrence(caller, id, next, Change::Move { to: now.plus(BRING_FORWARD_DELAY) })
+            .change_occurrence(
+                caller,
+                id,
+                next,
+                OccurrenceOverride::Move { to: now.plus(BRING_FORWARD_DELAY) },
+            )
             .await
         {
             // The occurrence has fired in the meantime.

@@ -6,7 +6,7 @@ use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::monitor::{Monitor, MonitorState, grace_of};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::coming::Fires;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
@@ -32,7 +32,7 @@ pub struct MonitorView {
 impl MonitorView {
     pub(super) fn of(
         caller: &Caller,
-        replica: &Replica,
+        replica: &ClusterState,
         task: &Task,
         monitor: &Arc<Monitor>,
     ) -> Result<Self, ServiceError> {

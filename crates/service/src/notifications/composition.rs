@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::incident::{self, Change, ChangedIncident, Detail, Envelope, Kind, Tracker};
+use escapement_domain::incident::{
+    self, ChangedIncident, Detail, Envelope, IncidentKind, MessageEntry, Tracker,
+};
 use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
 use escapement_domain::template::first_line;
 use escapement_domain::timestamp::{Span, Timestamp};
@@ -62,7 +64,7 @@ pub(super) fn outline(tenant: &str, name: &str, tracker: &Tracker, envelope: &En
 }
 
 /// A message like a change, without an id or subjects.
-pub(super) fn message_of(tenant: &str, name: &str, change: &Change) -> Message {
+pub(super) fn message_of(tenant: &str, name: &str, change: &MessageEntry) -> Message {
     Message {
         id: String::new(),
         tenant: tenant.into(),
@@ -84,7 +86,7 @@ pub(super) fn message_of(tenant: &str, name: &str, change: &Change) -> Message {
     }
 }
 
-pub(super) fn subject_of(tenant: &str, name: &str, change: &Change) -> Subject {
+pub(super) fn subject_of(tenant: &str, name: &str, change: &MessageEntry) -> Subject {
     let of = change.incident.as_ref();
     let reference = |of: &ChangedIncident| {
         let kind = of.subject.kind.word();
@@ -94,11 +96,11 @@ pub(super) fn subject_of(tenant: &str, name: &str, change: &Change) -> Subject {
         IncidentReference { number: of.number, kind, key }
     };
     Subject {
-        failures: of.filter(|of| of.subject.kind == Kind::Failure).map_or(0, |of| of.count),
+        failures: of.filter(|of| of.subject.kind == IncidentKind::Failure).map_or(0, |of| of.count),
         since: of.map(|of| of.since),
         incident: of.map(reference),
         alert_rule: of
-            .filter(|of| of.subject.kind == Kind::Alert && of.subject.task.is_some())
+            .filter(|of| of.subject.kind == IncidentKind::Alert && of.subject.task.is_some())
             .map(|of| of.subject.name.to_string()),
         ..Subject::from(&change.detail)
     }
@@ -239,7 +241,8 @@ impl NotificationService<'_> {
 
     /// Replaces the value at which an alert was raised by its current one.
     async fn refresh_alerts(self, tracker: &Tracker, message: &mut Message) {
-        for (about, open) in tracker.incidents().iter().filter(|(about, _)| about.kind == Kind::Alert) {
+        for (about, open) in tracker.incidents().iter().filter(|(about, _)| about.kind == IncidentKind::Alert)
+        {
             let is_about =
                 |subject: &&mut Subject| subject.incident.as_ref().is_some_and(|of| of.number == open.number);
             if let Some(subject) = message.subjects.iter_mut().find(is_about)

@@ -10,10 +10,10 @@ use std::time::Duration;
 use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
-use escapement_domain::incident::{IncidentRequest, Log, Outcome};
+use escapement_domain::incident::{IncidentRequest, Log, MessageOutcome};
 use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
 use escapement_domain::planted::Bug;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use futures::future::join;
 
 use super::destinations::policy;
@@ -59,7 +59,7 @@ impl<'a> NotificationService<'a> {
     /// [`ServiceError`]: call it again after a moment.
     #[boxed('a)]
     pub async fn notify_next(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
-        let has_incidents = |replica: &Replica| (replica.supports(Capability::Incidents)).then_some(());
+        let has_incidents = |replica: &ClusterState| (replica.supports(Capability::Incidents)).then_some(());
         let uses_batches = self.deps.machine.read(has_incidents).is_none();
         if !uses_batches {
             self.barrier().await?;
@@ -68,7 +68,8 @@ impl<'a> NotificationService<'a> {
             tokio::time::sleep(PAUSE).await;
             return Ok(());
         };
-        let is_changed = |replica: &Replica| (!has_version(replica, tenant, name, version)).then_some(());
+        let is_changed =
+            |replica: &ClusterState| (!has_version(replica, tenant, name, version)).then_some(());
         tokio::select! {
             biased;
             () = self.until(is_changed) => Ok(()),
@@ -137,7 +138,7 @@ impl<'a> NotificationService<'a> {
         let tenant = caller.tenant();
         // Saving a notification queues its undelivered messages again, and soon cancels this loop. A message that
         // it began to send in between would be sent twice.
-        let next = |replica: &Replica| {
+        let next = |replica: &ClusterState| {
             next_message(replica, tenant, name, destination)
                 .filter(|_| has_version(replica, tenant, name, version))
         };
@@ -177,7 +178,7 @@ impl<'a> NotificationService<'a> {
             let started = self.clock().monotonic();
             let Err(failure) = self.attempt_destination(caller, name, destination, message.clone()).await
             else {
-                return report(Outcome::Accepted).await;
+                return report(MessageOutcome::Accepted).await;
             };
             failing_for += self.clock().monotonic().saturating_sub(started);
             let error: Arc<str> =
@@ -185,7 +186,7 @@ impl<'a> NotificationService<'a> {
             let is_expired = failing_for > DELIVERY_TIMEOUT && self.find_notification(tenant, name).is_ok();
             if failure.retry == Retry::Never || is_expired {
                 tracing::error!(tenant, notification = name, %destination, message_number = number, %error, "cannot deliver a notification; it is listed as undelivered");
-                return report(Outcome::Abandoned(error)).await;
+                return report(MessageOutcome::Abandoned(error)).await;
             }
             tracing::warn!(tenant, notification = name, %destination, %error, "cannot deliver a notification; will retry");
             let delay = match failure.retry {
@@ -196,7 +197,7 @@ impl<'a> NotificationService<'a> {
             let is_failing = failing_for >= FAILING_AFTER || delay > RETRY_DELAY_MAX;
             if is_failing
                 && recorded.as_ref() != Some(&error)
-                && report(Outcome::Retrying(error.clone())).await.is_ok()
+                && report(MessageOutcome::Retrying(error.clone())).await.is_ok()
             {
                 recorded = Some(error);
             }
@@ -212,7 +213,7 @@ impl<'a> NotificationService<'a> {
     async fn await_turn(self, tenant: &str, name: &str, destination: &str, number: u64) -> bool {
         let is_quiet = || {
             let now = self.now();
-            let check = |replica: &Replica| {
+            let check = |replica: &ClusterState| {
                 replica.tenant_number(tenant).is_some_and(|id| replica.is_quiet(id, name, now))
             };
             self.deps.machine.read(check)
@@ -238,7 +239,7 @@ impl<'a> NotificationService<'a> {
     }
 
     /// Waits until `check` finds something in the state.
-    async fn until<T>(self, check: impl Fn(&Replica) -> Option<T>) -> T {
+    async fn until<T>(self, check: impl Fn(&ClusterState) -> Option<T>) -> T {
         let mut applied = self.deps.machine.watch_applied();
         loop {
             applied.mark_unchanged();
@@ -253,13 +254,13 @@ impl<'a> NotificationService<'a> {
     }
 }
 
-fn has_version(replica: &Replica, tenant: &str, name: &str, version: u32) -> bool {
+fn has_version(replica: &ClusterState, tenant: &str, name: &str, version: u32) -> bool {
     let stored = replica.tenant_number(tenant).and_then(|tenant| replica.notifications().get(tenant, name));
     stored.is_some_and(|stored| stored.version == version)
 }
 
 /// The number of the message at the head of an outbox.
-fn next_message(replica: &Replica, tenant: &str, name: &str, destination: &str) -> Option<u64> {
+fn next_message(replica: &ClusterState, tenant: &str, name: &str, destination: &str) -> Option<u64> {
     let tracker = replica.notifications().tracker(replica.tenant_number(tenant)?, name)?;
     Some(tracker.outboxes().get(destination)?.next_message()?.number)
 }

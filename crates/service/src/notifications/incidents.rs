@@ -8,7 +8,7 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::incident::{
-    Change, Incident, IncidentRequest, Kind, Outbox, Selection, Subject, Tracker,
+    Incident, IncidentKind, IncidentRequest, MessageEntry, Outbox, Selection, Subject, Tracker,
 };
 use escapement_domain::notification::{FailureStreak, NotificationRequest};
 use escapement_domain::response::Rejection;
@@ -33,7 +33,7 @@ pub struct IncidentView {
     /// Its number within the notification.
     pub number: u64,
     /// The kind of problem.
-    pub kind: Kind,
+    pub kind: IncidentKind,
     /// The name of the task, alert rule, breaker target, queue or notification.
     pub subject: String,
     /// The task, if it is about one.
@@ -314,7 +314,7 @@ impl<'a> NotificationService<'a> {
             {
                 continue;
             }
-            let end = |change: Change| {
+            let end = |change: MessageEntry| {
                 let subjects = vec![subject_of(tenant, name, &change)];
                 let id = format!("{tenant}/{name}/removed/{}", self.fresh_command());
                 (channel.clone(), Message { id, subjects, ..message_of(tenant, name, &change) })
@@ -322,7 +322,7 @@ impl<'a> NotificationService<'a> {
             // If the service moved to another step, the incidents that have reached that step stay open there.
             let moved: Vec<_> =
                 now.iter().flat_map(Routing::destinations).filter(|(_, kept)| *kept == channel).collect();
-            let stays_open = |change: &Change| {
+            let stays_open = |change: &MessageEntry| {
                 let open = change.incident.as_ref().and_then(|of| {
                     tracker.incidents().get(&of.subject).filter(|open| open.number == of.number)
                 });

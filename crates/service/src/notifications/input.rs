@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use escapement_documents::tasks::{PROGRAMS_ALLOWED, calendars, check_name, is_program, labels, url_error};
 use escapement_domain::limits::{NAME_BYTES_MAX, SPAN_MAX};
-use escapement_domain::task::definition::Kind;
+use escapement_domain::task::definition::WorkKind;
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_formats::json::{Field, Fields, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::secrets_named;
@@ -87,7 +87,7 @@ request_body! {
         /// Tasks with all of these labels.
         labels: BTreeMap<String, String> = optional(labels) or BTreeMap::new(),
         /// Tasks of one of these kinds.
-        kinds: Vec<Kind> as Vec<String> = optional(kinds) or Vec::new(),
+        kinds: Vec<WorkKind> as Vec<String> = optional(kinds) or Vec::new(),
         /// Only tasks that list this notification in their `notify`.
         opt_in: bool = optional(Field::boolean) or false,
     }
@@ -175,7 +175,7 @@ fn events(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<String
     Some(events)
 }
 
-fn kinds(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Kind>> {
+fn kinds(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<WorkKind>> {
     let elements = field.elements(errors)?;
     Some(elements.iter().filter_map(|element| element.word(errors)).collect())
 }

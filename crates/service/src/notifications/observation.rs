@@ -10,7 +10,7 @@ use std::time::Duration;
 use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::ExecutionId;
-use escapement_domain::incident::{Detail, IncidentRequest, Kind, Log, Signal, Subject, Tracker};
+use escapement_domain::incident::{Detail, IncidentKind, IncidentRequest, Log, Signal, Subject, Tracker};
 use escapement_domain::limits::SIGNALS_PER_COMMAND_MAX;
 use escapement_domain::record::Record;
 use escapement_domain::replica::CLUSTER_TENANT;
@@ -217,7 +217,9 @@ impl<'a> Observer<'a> {
             else {
                 continue;
             };
-            let (Kind::Failure, Some(task), Some(id)) = (subject.kind, subject.task, detail.execution) else {
+            let (IncidentKind::Failure, Some(task), Some(id)) =
+                (subject.kind, subject.task, detail.execution)
+            else {
                 continue;
             };
             let Some(task) = self.service.task_service().find_task(self.caller.tenant(), task) else {
@@ -329,7 +331,7 @@ fn replayed(findings: Findings, tracker: &Tracker) -> Vec<Signal> {
     let (mut groups, _) = findings.close();
     groups.shared_sort_by_key(|group| group.event == super::rule::RECOVERED);
     let kept_per_group = (SIGNALS_PER_COMMAND_MAX / groups.len().max(1)).max(1);
-    let is_failing = |task| tracker.incidents().contains_key(&Subject::of_task(task, Kind::Failure));
+    let is_failing = |task| tracker.incidents().contains_key(&Subject::of_task(task, IncidentKind::Failure));
     let mut signals = Vec::new();
     for mut group in groups {
         let omitted = group.count - group.findings.len().min(kept_per_group) as u64;

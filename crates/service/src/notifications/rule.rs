@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::task::definition::Kind;
+use escapement_domain::task::definition::WorkKind;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Span;
 use serde::{Deserialize, Serialize};
@@ -175,7 +175,7 @@ pub struct TaskScope {
     pub labels: BTreeMap<String, String>,
     /// Tasks of one of these kinds.
     #[serde(default)]
-    pub kinds: Vec<Kind>,
+    pub kinds: Vec<WorkKind>,
     /// Only tasks that list the notification in their `notify`.
     #[serde(default)]
     pub opt_in: bool,

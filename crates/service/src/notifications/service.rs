@@ -8,9 +8,9 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Request;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::{Kind, Log};
+use escapement_domain::incident::{IncidentKind, Log};
 use escapement_domain::notification::{Delivery, FailureStreak, NotificationRequest};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::notifications::StoredNotification;
 use escapement_domain::response::{Accepted, Rejection};
 use escapement_domain::task::sealed::Sealed;
@@ -120,8 +120,9 @@ fn json(value: &impl serde::Serialize) -> Result<String, ServiceError> {
 impl<'a> NotificationService<'a> {
     /// Whether a tenant has a notification of this name.
     pub(crate) fn has_notification(self, tenant: &str, name: &str) -> bool {
-        let find =
-            |replica: &Replica| replica.notifications().get(replica.tenant_number(tenant)?, name).map(drop);
+        let find = |replica: &ClusterState| {
+            replica.notifications().get(replica.tenant_number(tenant)?, name).map(drop)
+        };
         self.deps.machine.read(find).is_some()
     }
 
@@ -436,7 +437,7 @@ impl<'a> NotificationService<'a> {
         let destinations =
             tracker.as_ref().map(|one| destination_views(one, decrypted.as_ref().ok())).unwrap_or_default();
         let in_quiet_hours = tracker.as_ref().and_then(|_| {
-            let is_quiet = |replica: &Replica| {
+            let is_quiet = |replica: &ClusterState| {
                 Some(replica.is_quiet(replica.tenant_number(caller.tenant())?, name, now))
             };
             self.deps.machine.read(is_quiet)
@@ -461,7 +462,7 @@ impl<'a> NotificationService<'a> {
             problem: *problem,
             acknowledged: stored.acknowledged.get(task).filter(|found| holds(found)).cloned(),
         };
-        let failures = incidents.iter().filter(|incident| incident.kind == Kind::Failure);
+        let failures = incidents.iter().filter(|incident| incident.kind == IncidentKind::Failure);
         let problems = stored
             .problems
             .iter()

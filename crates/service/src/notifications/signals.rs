@@ -19,7 +19,7 @@ use escapement_domain::event::{CorrectionEvent, Event, PauseCause, PlacementEven
 use escapement_domain::execution::cause::headline;
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::{Detail, Incident, IncidentEvent, Kind, Signal, Subject, Tracker};
+use escapement_domain::incident::{Detail, Incident, IncidentEvent, IncidentKind, Signal, Subject, Tracker};
 use escapement_domain::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
 use escapement_domain::memory::MemoryEvent;
 use escapement_domain::notification::NotificationEvent;
@@ -76,7 +76,7 @@ pub(super) fn is_reported_by_its_run(event: &Event) -> bool {
 }
 
 fn watches_starts(rule: &Rule, tracker: &Tracker) -> bool {
-    rule.notifies_on(LATE) || tracker.incidents().keys().any(|subject| subject.kind == Kind::Late)
+    rule.notifies_on(LATE) || tracker.incidents().keys().any(|subject| subject.kind == IncidentKind::Late)
 }
 
 /// Builds a detail within the size limits of a command.
@@ -148,12 +148,12 @@ impl<'a> Translator<'a> {
             Event::Agent(event, _) => return self.read_agent(record, event),
             Event::Corrected(CorrectionEvent::Shard { shard, check, .. }) => {
                 let detail = Detail { name: shard.clone(), ..self.detail(record) };
-                let subject = Subject::named(Kind::Shard(Since), shard.clone());
+                let subject = Subject::named(IncidentKind::Shard(Since), shard.clone());
                 return self.read_condition(record, subject, detail, *check != ShardCheck::Confirmed);
             }
             Event::Memory(event, _) => {
                 let detail = Detail { name: self.caller.tenant().into(), ..self.detail(record) };
-                let subject = Subject::named(Kind::Memory(Since), detail.name.clone());
+                let subject = Subject::named(IncidentKind::Memory(Since), detail.name.clone());
                 return self.read_condition(record, subject, detail, matches!(**event, MemoryEvent::High(_)));
             }
             Event::Alert(event) => self.read_alert(record, event),
@@ -178,7 +178,7 @@ impl<'a> Translator<'a> {
                 if !is_selected {
                     self.read_missing(record, task);
                 }
-                Kind::Failure
+                IncidentKind::Failure
             }
             Event::TaskMissed { first, last, .. } if is_selected => {
                 self.read_gap(record, task, [*first, *last]);
@@ -200,8 +200,8 @@ impl<'a> Translator<'a> {
                 self.read_automatic_pause(record, task);
                 return false;
             }
-            Event::Deadline(_) if is_selected => Kind::Overdue,
-            Event::Date(..) if is_selected && record.event.overdue().is_some() => Kind::Overdue,
+            Event::Deadline(_) if is_selected => IncidentKind::Overdue,
+            Event::Date(..) if is_selected && record.event.overdue().is_some() => IncidentKind::Overdue,
             Event::TaskCompleted { .. } => {
                 self.read_success(record, task).await;
                 return false;
@@ -253,7 +253,7 @@ impl<'a> Translator<'a> {
 
     async fn read_success(&mut self, record: &Record, task: TaskId) {
         let announce = self.rule.notifies_on(RECOVERED);
-        for kind in [Kind::Failure, Kind::Missed, Kind::Overdue, Kind::Late] {
+        for kind in [IncidentKind::Failure, IncidentKind::Missed, IncidentKind::Overdue, IncidentKind::Late] {
             let subject = Subject::of_task(task, kind);
             if self.has_incident(&subject)
                 && self.is_ended_by_success(&subject, record)
@@ -270,13 +270,13 @@ impl<'a> Translator<'a> {
         let Some(task) = subject.task else { return false };
         match subject.kind {
             // The success of another execution does not help one that is still overdue.
-            Kind::Overdue => {
+            IncidentKind::Overdue => {
                 let overdue = self.tracker.incidents().get(subject).and_then(|open| open.detail.execution);
                 let is_open = |id| self.service.deps.machine.read(|replica| replica.execution(id).is_some());
                 overdue == success.event.execution() || !overdue.is_some_and(is_open)
             }
             // Otherwise it ends when an execution starts on time.
-            Kind::Late => self
+            IncidentKind::Late => self
                 .service
                 .task_service()
                 .find_task(self.caller.tenant(), task)
@@ -309,7 +309,7 @@ impl<'a> Translator<'a> {
         };
         let started_at = record.event.lent().map_or(record.header.at, |lent| lent.handled_at);
         let lateness = started_at.since(row.due_at().plus(jitter));
-        let subject = Subject::of_task(task, Kind::Late);
+        let subject = Subject::of_task(task, IncidentKind::Late);
         if lateness >= self.rule.late_after && self.rule.notifies_on(LATE) {
             let rounded =
                 if lateness > Span::seconds(1) { Span::seconds(lateness.0 / 1_000) } else { lateness };
@@ -326,7 +326,7 @@ impl<'a> Translator<'a> {
             AlertEvent::Raised { name, finding, .. } | AlertEvent::Settled { name, finding, .. } => {
                 let (task, execution) = finding.about.unzip();
                 let part = execution.map(|execution| execution.to_string().into()).unwrap_or_default();
-                let subject = Subject { task, kind: Kind::Alert, name: name.clone(), part };
+                let subject = Subject { task, kind: IncidentKind::Alert, name: name.clone(), part };
                 let mut detail = Detail { task, execution, ..self.detail(record) };
                 detail.name = task.and_then(|task| self.task_name(task)).unwrap_or_else(|| name.clone());
                 self.start_or_end(record, subject, detail, matches!(event, AlertEvent::Raised { .. }));
@@ -334,7 +334,7 @@ impl<'a> Translator<'a> {
             AlertEvent::Deleted { name, .. } => {
                 let announce = self.rule.notifies_on(ALERT_RESOLVED);
                 self.clear_all(record, announce, |subject| {
-                    subject.kind == Kind::Alert && subject.name == *name
+                    subject.kind == IncidentKind::Alert && subject.name == *name
                 });
             }
             _ => return false,
@@ -344,10 +344,10 @@ impl<'a> Translator<'a> {
 
     fn read_placement(&mut self, record: &Record, event: &PlacementEvent) -> bool {
         let (kind, name, is_start) = match event {
-            PlacementEvent::BreakerOpened { target, .. } => (Kind::Breaker, target, true),
-            PlacementEvent::BreakerClosed { target, .. } => (Kind::Breaker, target, false),
-            PlacementEvent::QueueUnattended { queue } => (Kind::Queue, queue, true),
-            PlacementEvent::QueueAttended { queue, .. } => (Kind::Queue, queue, false),
+            PlacementEvent::BreakerOpened { target, .. } => (IncidentKind::Breaker, target, true),
+            PlacementEvent::BreakerClosed { target, .. } => (IncidentKind::Breaker, target, false),
+            PlacementEvent::QueueUnattended { queue } => (IncidentKind::Queue, queue, true),
+            PlacementEvent::QueueAttended { queue, .. } => (IncidentKind::Queue, queue, false),
             _ => return false,
         };
         let detail = Detail { name: name.clone(), ..self.detail(record) };
@@ -367,7 +367,7 @@ impl<'a> Translator<'a> {
             NotificationEvent::Incident { name, event, .. } => (name, &**event),
             NotificationEvent::Deleted { name, .. } => {
                 self.clear_all(record, true, |subject| {
-                    subject.kind == Kind::Destination && subject.name == *name
+                    subject.kind == IncidentKind::Destination && subject.name == *name
                 });
                 return true;
             }
@@ -375,7 +375,7 @@ impl<'a> Translator<'a> {
         };
         let subject = |destination: &Arc<str>| Subject {
             part: destination.clone(),
-            ..Subject::named(Kind::Destination, name.clone())
+            ..Subject::named(IncidentKind::Destination, name.clone())
         };
         let detail =
             |reason: String| Detail { name: name.clone(), reason: reason.into(), ..self.detail(record) };
@@ -444,8 +444,8 @@ impl<'a> Translator<'a> {
         self.is_open.insert(subject.clone(), true);
         // A deadline that has now passed is news after the warning about the same execution.
         let is_same = |open: &Incident| open.detail.execution == detail.execution;
-        let is_worse =
-            subject.kind == Kind::Overdue && self.tracker.incidents().get(&subject).is_some_and(is_same);
+        let is_worse = subject.kind == IncidentKind::Overdue
+            && self.tracker.incidents().get(&subject).is_some_and(is_same);
         let signal = Signal::Problem { subject, detail: bounded(detail), announce, is_worse };
         self.signals.push((record.header.sequence, signal));
     }

@@ -2,7 +2,7 @@
 
 use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
-use escapement_domain::incident::{Destination, IncidentRequest, Outcome};
+use escapement_domain::incident::{Destination, IncidentRequest, MessageOutcome};
 use escapement_security::Permission;
 
 use super::message::TEST_TITLE;
@@ -91,7 +91,7 @@ impl<'a> NotificationService<'a> {
             if result.outcome.is_ok() && outbox.is_some_and(|outbox| outbox.failing().is_some()) {
                 let destination = result.destination.id.clone();
                 let request =
-                    IncidentRequest::Report { destination, message: None, outcome: Outcome::Accepted };
+                    IncidentRequest::Report { destination, message: None, outcome: MessageOutcome::Accepted };
                 self.submit_incident_request(&notifier, name, request).await?;
             }
         }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::incident::{Kind, Subject};
-use escapement_domain::replica::Replica;
+use escapement_domain::incident::{IncidentKind, Subject};
+use escapement_domain::replica::ClusterState;
 use escapement_security::Permission;
 
 use super::suspended_keys::suspended_keys;
@@ -28,12 +28,12 @@ pub(super) fn sees_tenant(caller: &Caller, permission: Permission) -> bool {
 }
 
 /// Whether a task exists, and the caller may read it.
-pub(super) fn sees_task(caller: &Caller, tenant: TenantId, task: TaskId, replica: &Replica) -> bool {
+pub(super) fn sees_task(caller: &Caller, tenant: TenantId, task: TaskId, replica: &ClusterState) -> bool {
     replica.task(tenant, task).is_some_and(|task| caller.reaches(task))
 }
 
 /// One problem for each task whose jobs workers keep handing back.
-fn declined_jobs(caller: &Caller, tenant: TenantId, replica: &Replica) -> Vec<Problem> {
+fn declined_jobs(caller: &Caller, tenant: TenantId, replica: &ClusterState) -> Vec<Problem> {
     let mut oldest = BTreeMap::new();
     for open in replica.declined_jobs(tenant).filter_map(|id| replica.execution(id)) {
         oldest.entry(open.task).or_insert(open);
@@ -119,7 +119,7 @@ impl ProblemService<'_> {
         }
     }
 
-    fn failing_destinations(self, caller: &Caller, tenant: TenantId, replica: &Replica) -> Vec<Problem> {
+    fn failing_destinations(self, caller: &Caller, tenant: TenantId, replica: &ClusterState) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (name, stored) in replica.notifications().of(tenant) {
             let mut add = |key: String, cause: String, since| {
@@ -133,7 +133,7 @@ impl ProblemService<'_> {
             };
 
             if let Err(error) = self.notification_service().decrypt_channels(caller.tenant(), name, stored) {
-                let subject = Subject::named(Kind::Destination, name.clone());
+                let subject = Subject::named(IncidentKind::Destination, name.clone());
                 add(name.to_string(), error, self.onset(tenant, subject, replica));
             } else if let Some(tracker) = replica.notifications().tracker(tenant, name) {
                 for id in tracker.policy().destinations.iter().map(|destination| &destination.id) {
@@ -148,9 +148,9 @@ impl ProblemService<'_> {
         problems
     }
 
-    fn high_memory(self, caller: &Caller, tenant: TenantId, replica: &Replica) -> Option<Problem> {
+    fn high_memory(self, caller: &Caller, tenant: TenantId, replica: &ClusterState) -> Option<Problem> {
         let pressure = replica.reported_pressure(tenant)?;
-        let subject = Subject::named(Kind::Memory(Since), caller.tenant().into());
+        let subject = Subject::named(IncidentKind::Memory(Since), caller.tenant().into());
         let since = self.onset(tenant, subject, replica);
         let cause = format!("{pressure} of memory");
         Some(Problem {
@@ -159,9 +159,10 @@ impl ProblemService<'_> {
         })
     }
 
-    fn silent_shards(self, tenant: TenantId, replica: &Replica) -> Vec<Problem> {
+    fn silent_shards(self, tenant: TenantId, replica: &ClusterState) -> Vec<Problem> {
         let problems = replica.unconfirmed_shards().iter().map(|shard| {
-            let since = self.onset(tenant, Subject::named(Kind::Shard(Since), shard.clone()), replica);
+            let since =
+                self.onset(tenant, Subject::named(IncidentKind::Shard(Since), shard.clone()), replica);
             let cause = "the shard has not responded since this cluster started".to_owned();
             Problem {
                 remedies: vec![Remedy::of("see what that means", &["cluster", "status"])],

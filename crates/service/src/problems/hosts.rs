@@ -6,8 +6,8 @@ use std::sync::Arc;
 use escapement_domain::agent::{Agent, is_node_host, node_host};
 use escapement_domain::codec::Since;
 use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::incident::{Kind, NODE_OFFLINE_AFTER, Subject};
-use escapement_domain::replica::Replica;
+use escapement_domain::incident::{IncidentKind, NODE_OFFLINE_AFTER, Subject};
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
@@ -18,14 +18,17 @@ use super::{Problem, ProblemKind, ProblemService, Problems, Remedy};
 use crate::caller::Caller;
 
 /// The tenant's agents, and the nodes that are hosts, each with its owner.
-fn hosts_of(tenant: TenantId, replica: &Replica) -> impl Iterator<Item = (TenantId, &Arc<str>, &Arc<Agent>)> {
+fn hosts_of(
+    tenant: TenantId,
+    replica: &ClusterState,
+) -> impl Iterator<Item = (TenantId, &Arc<str>, &Arc<Agent>)> {
     let own = (tenant != TenantId::CLUSTER).then_some(tenant);
     let of_owner = move |owner| replica.agents().of(owner).map(move |(name, agent)| (owner, name, agent));
     own.into_iter().chain([TenantId::CLUSTER]).flat_map(of_owner)
 }
 
 /// The hosts that a task is bound to or selects.
-pub(crate) fn hosts_of_task(task: &Task, replica: &Replica) -> Vec<Arc<str>> {
+pub(crate) fn hosts_of_task(task: &Task, replica: &ClusterState) -> Vec<Arc<str>> {
     let selector = match task.rules.requirement.host() {
         Some(needs) if let Some(name) = needs.bound_to() => return vec![name.clone()],
         Some(needs) => needs.selector.clone(),
@@ -57,7 +60,7 @@ fn offline(name: &Arc<str>, is_drained: bool, since: Timestamp) -> Problem {
 }
 
 /// One problem for each task that has a bound attempt out of contact.
-fn unreachable_attempts(caller: &Caller, tenant: TenantId, replica: &Replica) -> Vec<Problem> {
+fn unreachable_attempts(caller: &Caller, tenant: TenantId, replica: &ClusterState) -> Vec<Problem> {
     let mut problems = BTreeMap::new();
     for (_, host, agent) in hosts_of(tenant, replica) {
         let silent = agent.held.iter().filter(|(_, held)| held.is_unreachable);
@@ -128,7 +131,7 @@ impl ProblemService<'_> {
         list.items.append(&mut causes);
     }
 
-    fn faulty_hosts(self, tenant: TenantId, replica: &Replica) -> Vec<Problem> {
+    fn faulty_hosts(self, tenant: TenantId, replica: &ClusterState) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (owner, name, agent) in hosts_of(tenant, replica).filter(|(.., agent)| !agent.is_revoked) {
             if !agent.is_online {
@@ -140,7 +143,7 @@ impl ProblemService<'_> {
             let onset = |kind| self.onset(tenant, Subject::named(kind, name.clone()), replica);
             if let Some(obstacle) = instances.obstacle() {
                 let cause = format!("it cannot start work: {obstacle}");
-                let mut problem = host_problem("blocked", name, cause, onset(Kind::Blocked(Since)));
+                let mut problem = host_problem("blocked", name, cause, onset(IncidentKind::Blocked(Since)));
                 if agent.is_online {
                     problem.hosts.push(name.clone());
                 }
@@ -148,14 +151,14 @@ impl ProblemService<'_> {
             }
             if let Some(duplicate) = instances.duplicate() {
                 let cause = format!("the agent was started twice: {duplicate}");
-                problems.push(host_problem("duplicate", name, cause, onset(Kind::Duplicate(Since))));
+                problems.push(host_problem("duplicate", name, cause, onset(IncidentKind::Duplicate(Since))));
             }
         }
         problems
     }
 
     /// A node loses its lease in every restart, so it counts as offline only after a while.
-    fn offline_nodes(self, tenant: TenantId, members: &[NodeId], replica: &Replica) -> Vec<Problem> {
+    fn offline_nodes(self, tenant: TenantId, members: &[NodeId], replica: &ClusterState) -> Vec<Problem> {
         // The only member of a cluster is the node that responds.
         if members.len() < 2 {
             return Vec::new();
@@ -164,7 +167,7 @@ impl ProblemService<'_> {
         let mut problems = Vec::new();
         for &node in members {
             let name = node_host(node);
-            let subject = Subject::named(Kind::Agent(Since), name.clone());
+            let subject = Subject::named(IncidentKind::Agent(Since), name.clone());
             if replica.has_node_lease(node) {
                 self.onsets.end(tenant, subject);
                 continue;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use escapement_domain::agent::HostSelector;
 use escapement_domain::ledger::{LeftOut, Place};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::state::Task;
 use escapement_domain::workflow::Plan;
 
@@ -17,7 +17,7 @@ use crate::listing::listed;
 const NAMED_HOSTS_MAX: usize = 10;
 
 /// The places that the task still has, each with its hosts. Nobody can make up for any other.
-fn current_places(task: &Task, replica: &Replica) -> BTreeMap<Place, Vec<Arc<str>>> {
+fn current_places(task: &Task, replica: &ClusterState) -> BTreeMap<Place, Vec<Arc<str>>> {
     let matching = |selector: &HostSelector| replica.hosts_matching(task.tenant, selector);
     let mut places = BTreeMap::new();
     if !task.rules.is_workflow() {
@@ -38,7 +38,7 @@ pub(super) fn problem(
     caller: &Caller,
     task: &Task,
     mut places: BTreeMap<Place, LeftOut>,
-    replica: &Replica,
+    replica: &ClusterState,
 ) -> Option<Problem> {
     let current = current_places(task, replica);
     places.retain(|place, _| current.contains_key(place));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use escapement_domain::identifier::TenantId;
 use escapement_domain::incident::Subject;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
 
@@ -46,7 +46,7 @@ impl Onsets {
 }
 
 /// When the first of a tenant's incidents about a subject opened.
-pub(super) fn opened_at(tenant: TenantId, subject: &Subject, replica: &Replica) -> Option<Timestamp> {
+pub(super) fn opened_at(tenant: TenantId, subject: &Subject, replica: &ClusterState) -> Option<Timestamp> {
     let notifications = replica.notifications();
     let trackers = notifications.of(tenant).filter_map(|(name, _)| notifications.tracker(tenant, name));
     trackers.filter_map(|tracker| tracker.incidents().get(subject)).map(|incident| incident.since).min()
@@ -54,7 +54,7 @@ pub(super) fn opened_at(tenant: TenantId, subject: &Subject, replica: &Replica) 
 
 impl ProblemService<'_> {
     /// Since when a condition that holds now has held.
-    pub(super) fn onset(self, tenant: TenantId, subject: Subject, replica: &Replica) -> Timestamp {
+    pub(super) fn onset(self, tenant: TenantId, subject: Subject, replica: &ClusterState) -> Timestamp {
         let opened_at = opened_at(tenant, &subject, replica);
         let first_seen = self.onsets.note(tenant, subject, self.now());
         opened_at.map_or(first_seen, |at| at.min(first_seen))

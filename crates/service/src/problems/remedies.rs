@@ -3,7 +3,7 @@
 //! Invariant: no command runs a task before its predecessor, unless an operator has given that predecessor up.
 
 use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Entry, Outcome, Verdict};
+use escapement_domain::ledger::{Entry, EntryOutcome, Verdict};
 
 use super::{ProblemService, Remedy};
 use crate::caller::Caller;
@@ -37,7 +37,7 @@ impl ProblemService<'_> {
             }
         });
         let is_undone = |it: &Entry| {
-            matches!(it.verdict(), Verdict::Failed | Verdict::Missing) || it.outcome == Outcome::Open
+            matches!(it.verdict(), Verdict::Failed | Verdict::Missing) || it.outcome == EntryOutcome::Open
         };
         Some((task, found.ok()??.into_iter().find(is_undone)?))
     }

@@ -1,7 +1,7 @@
 //! API keys that do not work until somebody decides about them.
 
 use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::security::StoredApiKey;
 use escapement_domain::security::Suspension;
 use escapement_domain::timestamp::Timestamp;
@@ -9,7 +9,7 @@ use escapement_domain::timestamp::Timestamp;
 use super::{Problem, ProblemKind, Remedy};
 
 /// The suspended keys of a tenant. An expired key would not work anyway.
-pub(super) fn suspended_keys(tenant: TenantId, replica: &Replica, now: Timestamp) -> Vec<Problem> {
+pub(super) fn suspended_keys(tenant: TenantId, replica: &ClusterState, now: Timestamp) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (_, stored) in replica.security().api_keys_of(tenant) {
         if !stored.suspensions.is_empty() && stored.key.expires_at.is_none_or(|end| now < end) {
@@ -19,7 +19,7 @@ pub(super) fn suspended_keys(tenant: TenantId, replica: &Replica, now: Timestamp
     problems
 }
 
-fn suspended_key(tenant: TenantId, replica: &Replica, stored: &StoredApiKey) -> Problem {
+fn suspended_key(tenant: TenantId, replica: &ClusterState, stored: &StoredApiKey) -> Problem {
     let name = &stored.key.name;
     let confirm = Remedy::of("let it work again with the same secret", &["token", "confirm", name]);
     let rotate = Remedy::of("give it a new secret", &["token", "rotate", name]);

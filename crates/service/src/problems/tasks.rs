@@ -6,8 +6,8 @@ use std::sync::Arc;
 use escapement_domain::event::PauseCause;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::ledger::{Cause, Entry, Outcome, PROBLEM_LISTED_FOR, Standing, Verdict};
-use escapement_domain::replica::Replica;
+use escapement_domain::ledger::{Cause, Entry, EntryOutcome, PROBLEM_LISTED_FOR, Standing, Verdict};
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::state::{LastExecution, Phase, Task};
 use escapement_domain::timestamp::Timestamp;
 
@@ -53,7 +53,7 @@ fn was_dropped(task: TaskId, last: LastExecution, now: Timestamp) -> bool {
 }
 
 impl TaskScan {
-    fn add(&mut self, task: &Task, caller: &Caller, replica: &Replica, health: &Health, now: Timestamp) {
+    fn add(&mut self, task: &Task, caller: &Caller, replica: &ClusterState, health: &Health, now: Timestamp) {
         let has_disabled_owner = replica.security().is_disabled(task.tenant, &task.owner);
         if has_disabled_owner && task.phase() == Phase::Active {
             self.orphans.entry(task.owner.clone()).or_default().push(task.id);
@@ -79,7 +79,7 @@ impl TaskScan {
         }
     }
 
-    fn can_run(&mut self, tenant: TenantId, id: TaskId, replica: &Replica) -> bool {
+    fn can_run(&mut self, tenant: TenantId, id: TaskId, replica: &ClusterState) -> bool {
         if let Some(known) = self.can_run.get(&id) {
             return *known;
         }
@@ -98,7 +98,7 @@ impl TaskScan {
         &mut self,
         task: &Task,
         caller: &Caller,
-        replica: &Replica,
+        replica: &ClusterState,
     ) -> Option<(String, Timestamp)> {
         let after = task.rules.chained().filter(|after| after.tasks.len() > 1)?;
         if task.phase() != Phase::Active {
@@ -119,7 +119,7 @@ impl TaskScan {
         Some((format!("{predecessor} will not run again"), end_of(first).max(task.updated_at)))
     }
 
-    fn dead_join(&mut self, task: &Task, caller: &Caller, replica: &Replica) -> Option<Problem> {
+    fn dead_join(&mut self, task: &Task, caller: &Caller, replica: &ClusterState) -> Option<Problem> {
         let (obstacle, since) = self.join_obstacle(task, caller, replica)?;
         let cause = format!("it can no longer run, because {obstacle}");
         let name = caller.name_by_id(replica, task.tenant, task.id);
@@ -136,7 +136,7 @@ fn disabled_owner(
     owner: &Arc<str>,
     tasks: Vec<TaskId>,
     tenant: TenantId,
-    replica: &Replica,
+    replica: &ClusterState,
 ) -> Problem {
     let disabled = replica.security().disabled_users_of(tenant).find(|(subject, _)| *subject == owner);
     let since = disabled.map_or(replica.logged(), |(_, user)| user.disabled_at);
@@ -211,13 +211,17 @@ impl ProblemService<'_> {
             if let Some(mut problem) = self.undone_work(caller, tenant, task, &suspect, &standing).await {
                 if problem.kind == ProblemKind::Missing {
                     problem.is_effect = standing.problem().is_some_and(|entry| match entry.outcome {
-                        Outcome::NotRun(Cause::OwnerDisabled) => suspect.has_disabled_owner,
-                        Outcome::NotRun(Cause::NoHost | Cause::Overlap | Cause::Dropped) if is_waiting => {
+                        EntryOutcome::NotRun(Cause::OwnerDisabled) => suspect.has_disabled_owner,
+                        EntryOutcome::NotRun(Cause::NoHost | Cause::Overlap | Cause::Dropped)
+                            if is_waiting =>
+                        {
                             true
                         }
                         _ => self.undone_predecessor(caller, entry).is_some(),
                     });
-                    if standing.problem().is_some_and(|entry| entry.outcome == Outcome::NotRun(Cause::NoHost))
+                    if standing
+                        .problem()
+                        .is_some_and(|entry| entry.outcome == EntryOutcome::NotRun(Cause::NoHost))
                     {
                         problem.hosts = self.hosts_of(tenant, task);
                     }
@@ -381,7 +385,7 @@ impl ProblemService<'_> {
 
     /// The hosts of a task that has found none. If all are still unavailable, its problem is their effect.
     fn hosts_of(self, tenant: TenantId, task: TaskId) -> Vec<Arc<str>> {
-        let read = |replica: &Replica| Some(hosts_of_task(replica.task(tenant, task)?, replica));
+        let read = |replica: &ClusterState| Some(hosts_of_task(replica.task(tenant, task)?, replica));
         self.deps.machine.read(read).unwrap_or_default()
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use escapement_domain::execution::state::{Execution, Stage};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::ledger::{START_GRACE, Standing};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::chains::WorkflowRun;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
@@ -62,7 +62,7 @@ struct WaitSurvey {
     omits_runs: bool,
 }
 
-fn candidate_hosts(open: &Execution, replica: &Replica) -> Vec<Arc<str>> {
+fn candidate_hosts(open: &Execution, replica: &ClusterState) -> Vec<Arc<str>> {
     let Some(needs) = open.rules.requirement.host() else { return Vec::new() };
     match (needs.workspace_host().or(needs.bound_to()), &needs.selector) {
         (Some(host), _) => vec![host.clone()],
@@ -73,7 +73,7 @@ fn candidate_hosts(open: &Execution, replica: &Replica) -> Vec<Arc<str>> {
 
 impl WaitSurvey {
     /// Returns the number of executions that it has inspected.
-    fn inspect(&mut self, task: &Task, caller: &Caller, replica: &Replica, now: Timestamp) -> usize {
+    fn inspect(&mut self, task: &Task, caller: &Caller, replica: &ClusterState, now: Timestamp) -> usize {
         let with_steps = |id: &ExecutionId| {
             std::iter::once(*id)
                 .chain(replica.workflow_run(*id).into_iter().flat_map(WorkflowRun::open_steps))
@@ -92,7 +92,7 @@ impl WaitSurvey {
         inspected
     }
 
-    fn check_deadline(&mut self, open: &Execution, caller: &Caller, replica: &Replica, now: Timestamp) {
+    fn check_deadline(&mut self, open: &Execution, caller: &Caller, replica: &ClusterState, now: Timestamp) {
         if !self.overdue.contains_key(&open.task)
             && let Some(deadline) = replica.endangered_deadline(open, now)
             && sees_task(caller, open.tenant, open.task, replica)
@@ -113,7 +113,7 @@ impl WaitSurvey {
         }
     }
 
-    fn add(&mut self, open: &Execution, caller: &Caller, replica: &Replica) {
+    fn add(&mut self, open: &Execution, caller: &Caller, replica: &ClusterState) {
         let run = if open.id.is_step() { open.run() } else { open.id };
         let is_blocked = || blocked_step(run, replica).is_some();
         if open.id.is_step() && !*self.blocked_runs.entry(run).or_insert_with(is_blocked) {
@@ -127,7 +127,12 @@ impl WaitSurvey {
         waiting.tasks.insert(open.task);
     }
 
-    fn obstacle_of(&mut self, open: &Execution, caller: &Caller, replica: &Replica) -> Option<Arc<Obstacle>> {
+    fn obstacle_of(
+        &mut self,
+        open: &Execution,
+        caller: &Caller,
+        replica: &ClusterState,
+    ) -> Option<Arc<Obstacle>> {
         let step = open.binding.as_ref().and_then(|binding| binding.step.clone());
         let work = (open.task, step, open.host().cloned(), open.stage == Stage::Held);
         if let Some(known) = self.obstacles.get(&work) {
@@ -199,7 +204,7 @@ fn problem(
     waiting: Waiting,
     omits_runs: bool,
     tenant: TenantId,
-    replica: &Replica,
+    replica: &ClusterState,
 ) -> Problem {
     let names = waiting.tasks.iter().map(|task| caller.name_by_id(replica, tenant, *task));
     let subject = listed(names, NAMES_SHOWN_MAX);

@@ -11,7 +11,7 @@ use escapement_domain::identifier::{CommandId, TaskId};
 use escapement_domain::ledger::Day;
 use escapement_domain::replica::backfills::Backfill;
 use escapement_domain::response::Accepted;
-use escapement_domain::start::{BackfillValues, StartRequest, Way};
+use escapement_domain::start::{BackfillValues, StartRequest, StartSource};
 use escapement_domain::task::parameters::by_name;
 use escapement_domain::task::plan::Timetable;
 use escapement_domain::task::state::Task;
@@ -115,7 +115,7 @@ impl<'a> ScheduleService<'a> {
             self.barrier().await?;
         }
         let current = self.task_service().require_task(caller, task).await?;
-        caller.may_start(Way::Backfill, &current)?;
+        caller.may_start(StartSource::Backfill, &current)?;
 
         let mut values = BackfillValues::default();
         if let Some(parameters) = parameters {

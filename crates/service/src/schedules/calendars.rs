@@ -6,8 +6,8 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
-use escapement_domain::command::{Change, Request};
-use escapement_domain::replica::Replica;
+use escapement_domain::command::{OccurrenceOverride, Request};
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::calendars::StoredCalendar;
 use escapement_domain::response::Accepted;
 use escapement_domain::schedule::calendar::Calendar;
@@ -126,7 +126,7 @@ impl<'a> ScheduleService<'a> {
                 Vec::from_iter(moved.filter(|at| *at > now && !changed.contains(at)))
             };
             for at in self.evaluate(caller, new_times).await {
-                let skip = Request::ChangeOccurrence { task: task.id, at, change: Change::Skip };
+                let skip = Request::ChangeOccurrence { task: task.id, at, change: OccurrenceOverride::Skip };
                 self.execute_with_key(caller, None, Intent::Shared(skip)).await?;
             }
         }
@@ -288,7 +288,7 @@ impl<'a> ScheduleService<'a> {
 }
 
 impl CalendarView {
-    fn of(replica: &Replica, tenant: &str, name: &Arc<str>, stored: &StoredCalendar) -> Self {
+    fn of(replica: &ClusterState, tenant: &str, name: &Arc<str>, stored: &StoredCalendar) -> Self {
         let tenant = replica.tenant_number(tenant);
         Self {
             name: name.clone(),

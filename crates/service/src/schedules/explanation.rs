@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use escapement_audit::fires::{Fire, InitialTaskState, Ledger, Range};
+use escapement_audit::fires::{Fire, FireReconciler, InitialTaskState, Range};
 use escapement_boxed::boxed;
 use escapement_domain::change::ChangeEvent;
 use escapement_domain::collecting::CollectTree as _;
@@ -194,7 +194,7 @@ impl<'a> ScheduleService<'a> {
         let stream = Source::Task(id, head);
         let range = Range { from: at, to: Timestamp(at.0 + 1) };
         let occurrence = TaskOccurrence { tenant, id, at };
-        let new = || Ledger::new(range, Some(id), OCCURRENCES_MAX);
+        let new = || FireReconciler::new(range, Some(id), OCCURRENCES_MAX);
         if let Some((mut ledger, history)) =
             task.map(|task| self.assumed(new(), task, at)).transpose()?.flatten()
         {
@@ -233,10 +233,10 @@ impl<'a> ScheduleService<'a> {
     /// `at`.
     fn assumed(
         self,
-        mut ledger: Ledger,
+        mut ledger: FireReconciler,
         task: &Task,
         at: Timestamp,
-    ) -> Result<Option<(Ledger, TaskHistory)>, ServiceError> {
+    ) -> Result<Option<(FireReconciler, TaskHistory)>, ServiceError> {
         let calendars =
             self.deps.machine.read(|replica| calendars_unchanged_since(replica.calendars(), task, at));
         let Some(calendars) = calendars.filter(|_| unchanged_since(task, at)) else { return Ok(None) };
@@ -257,7 +257,7 @@ impl<'a> ScheduleService<'a> {
     /// Feeds a task's events to the ledger until the occurrence is settled.
     async fn feed_ledger(
         self,
-        ledger: &mut Ledger,
+        ledger: &mut FireReconciler,
         history: &mut Option<TaskHistory>,
         occurrence: TaskOccurrence,
         source: Source,
@@ -275,7 +275,11 @@ impl<'a> ScheduleService<'a> {
         .await
     }
 
-    fn close(self, ledger: Ledger, history: Option<TaskHistory>) -> Result<TaskHistory, ServiceError> {
+    fn close(
+        self,
+        ledger: FireReconciler,
+        history: Option<TaskHistory>,
+    ) -> Result<TaskHistory, ServiceError> {
         let mut history = history.ok_or(ServiceError::NoSuchTask)?;
         let fires = ledger.close(self.now()).map_err(|error| ServiceError::internal(error.to_string()))?;
         history.fire = fires.first().cloned();

@@ -17,7 +17,9 @@ use std::sync::Arc;
 
 use escapement_actors::event_log::PruneGuard;
 use escapement_actors::persistence::Failure;
-use escapement_audit::fires::{Fire, Ledger, Range, ReconciledTimers, ReconciliationError, Seed, Totals};
+use escapement_audit::fires::{
+    Fire, FireReconciler, Range, ReconciledTimers, ReconciliationError, Seed, Totals,
+};
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
@@ -190,7 +192,7 @@ impl<'a> ScheduleService<'a> {
         is_named: bool,
         query: &FiresQuery,
     ) -> Result<Reconciliation, ServiceError> {
-        let mut ledger = Ledger::new(query.range, query.task, FIRES_MAX);
+        let mut ledger = FireReconciler::new(query.range, query.task, FIRES_MAX);
         let number = self.tenant_number(name);
         // The state has no tasks of a copy, and only the whole hash chain shows when the tenant left.
         let is_copy = original_of(name).is_some();
@@ -213,7 +215,7 @@ impl<'a> ScheduleService<'a> {
     /// calendars.
     async fn feed_task_events(
         self,
-        ledger: &mut Ledger,
+        ledger: &mut FireReconciler,
         tenant: TenantId,
         task: TaskId,
     ) -> Result<(), ServiceError> {
@@ -238,7 +240,11 @@ impl<'a> ScheduleService<'a> {
         Ok(())
     }
 
-    async fn feed_tenant_events(self, ledger: &mut Ledger, tenant: TenantId) -> Result<(), ServiceError> {
+    async fn feed_tenant_events(
+        self,
+        ledger: &mut FireReconciler,
+        tenant: TenantId,
+    ) -> Result<(), ServiceError> {
         // Prevents pruning while the records are read.
         let hold = self.deps.read_models.hold();
         let after = self.seed_ledger(ledger, tenant, &hold)?.map_or(0, |seed| seed.after);
@@ -283,7 +289,7 @@ impl<'a> ScheduleService<'a> {
     /// Seeds a ledger, if events were pruned.
     pub(super) fn seed_ledger(
         self,
-        ledger: &mut Ledger,
+        ledger: &mut FireReconciler,
         tenant: TenantId,
         hold: &PruneGuard,
     ) -> Result<Option<Seed>, ServiceError> {

@@ -1,6 +1,6 @@
 //! Validates pauses, changes of single upcoming occurrences, and backfills.
 
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::ledger::Day;
 use escapement_domain::limits::BACKFILL_CONCURRENCY_MAX;
 use escapement_domain::task::state::PauseTerms;
@@ -160,13 +160,13 @@ pub(crate) fn future_instant(
 ///
 /// # Errors
 /// All validation errors, at least one.
-pub fn occurrence_change(node: Node<'_>) -> Result<(Timestamp, Change), Vec<ValidationError>> {
+pub fn occurrence_change(node: Node<'_>) -> Result<(Timestamp, OccurrenceOverride), Vec<ValidationError>> {
     read::document(node, |field, errors| {
         let body = OccurrenceChange::read(field, errors)?;
         let change = match body.r#do {
-            Deed::Skip => Change::Skip,
-            Deed::Move => Change::Move { to: body.to? },
-            Deed::Restore => Change::Restore,
+            Deed::Skip => OccurrenceOverride::Skip,
+            Deed::Move => OccurrenceOverride::Move { to: body.to? },
+            Deed::Restore => OccurrenceOverride::Restore,
         };
         Some((body.at, change))
     })

@@ -2,7 +2,7 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::command::{Change, Request};
+use escapement_domain::command::{OccurrenceOverride, Request};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::state::Override;
 use escapement_domain::timestamp::Timestamp;
@@ -23,7 +23,7 @@ impl<'a> ScheduleService<'a> {
         caller: &Caller,
         id: TaskId,
         at: Timestamp,
-        change: Change,
+        change: OccurrenceOverride,
     ) -> Result<(), ServiceError> {
         self.task_service()
             .operate(caller, id, Intent::OfTask(id, Request::ChangeOccurrence { task: id, at, change }))

@@ -14,7 +14,7 @@ use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::replica::calendars::Calendars;
 use escapement_domain::replica::slots::Slots;
 use escapement_domain::task::coming::Fires;
-use escapement_domain::task::definition::Kind;
+use escapement_domain::task::definition::WorkKind;
 use escapement_domain::task::state::Phase;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
@@ -35,7 +35,7 @@ pub struct Upcoming {
     /// The task's name.
     pub name: String,
     /// The task's kind.
-    pub kind: Kind,
+    pub kind: WorkKind,
     /// The scheduled time.
     pub at: Timestamp,
 }

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_actors::machine::Machine;
-use escapement_domain::replica::Replica;
+use escapement_actors::machine::LocalReplica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::security::SecretScope;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::{Author, Definition};
@@ -26,7 +26,7 @@ const REFUSALS_MAX: usize = 20;
 
 /// Decides whether an attempt on this node may decrypt a secret.
 #[must_use]
-pub fn secret_guard(machine: Arc<Machine>) -> SecretGuard {
+pub fn secret_guard(machine: Arc<LocalReplica>) -> SecretGuard {
     Arc::new(move |order, name| {
         let stored = machine.read(|replica| {
             Some(replica.for_attempts_of(&order.tenant).execution(order.execution)?.definition.clone())
@@ -47,7 +47,7 @@ pub fn secret_guard(machine: Arc<Machine>) -> SecretGuard {
 
 /// Checks that a stored task may use a secret now.
 fn check_stored(
-    replica: &Replica,
+    replica: &ClusterState,
     tenant: &str,
     owner: &str,
     author: Option<&Author>,
@@ -87,13 +87,13 @@ fn check(scope: &SecretScope, user: &Author, name: &str) -> Result<(), String> {
 }
 
 /// A secret that does not exist has no scope, so a label key cannot find out which ones do.
-fn scope_of(replica: &Replica, tenant: &str, name: &str) -> SecretScope {
+fn scope_of(replica: &ClusterState, tenant: &str, name: &str) -> SecretScope {
     let secret = replica.tenant_number(tenant).and_then(|tenant| replica.security().secret(tenant, name));
     secret.map(|secret| secret.scope.clone()).unwrap_or_default()
 }
 
 /// A task's owner, with the labels of its grant and the current label limit of its API key.
-fn current_owner(replica: &Replica, tenant: &str, owner: &str, author: Option<&Author>) -> Author {
+fn current_owner(replica: &ClusterState, tenant: &str, owner: &str, author: Option<&Author>) -> Author {
     let mut labels = key_of(replica, tenant, owner).map(|key| key.limits.labels.clone()).unwrap_or_default();
     for label in granted_labels(replica, tenant, owner, author) {
         if !labels.contains(&label) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
@@ -67,7 +67,7 @@ pub(crate) fn place<'a>(tenant: &'a str, name: &'a str) -> [&'a str; 3] {
 
 /// Decrypts stored secrets for attempts on this node.
 #[must_use]
-pub fn secret_source(machine: Arc<Machine>, vault: Vault) -> SecretSource {
+pub fn secret_source(machine: Arc<LocalReplica>, vault: Vault) -> SecretSource {
     Arc::new(move |tenant, name| {
         let value = machine.read(|replica| {
             let replica = replica.for_attempts_of(tenant);

@@ -10,7 +10,7 @@ use escapement_boxed::boxed;
 use escapement_domain::codec::{self, Since};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::Hash;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::api_keys::KeyRefusal;
 use escapement_domain::security::{ApiKey, KeyLimits, Suspension};
 use escapement_domain::session::SessionId;
@@ -56,7 +56,7 @@ impl OpaqueCredential {
         Self::Ping(Hash::of(key.as_bytes()), secret.and_then(|secret| signed_task(secret, key)))
     }
 
-    fn owner_in(&self, state: &Replica) -> Option<Arc<str>> {
+    fn owner_in(&self, state: &ClusterState) -> Option<Arc<str>> {
         let number = match self {
             Self::ApiKey(id, digest) => state.security().api_key(*id).filter(|(_, it)| it.knows(digest))?.0,
             Self::Hook(digest) => state.hooks().with_key(*digest)?.0,
@@ -90,7 +90,7 @@ pub(super) enum Standing {
 }
 
 impl Bearer {
-    fn standing_in(&self, replica: &Replica, tenant: &str, now: Timestamp) -> Standing {
+    fn standing_in(&self, replica: &ClusterState, tenant: &str, now: Timestamp) -> Standing {
         if let Location::At(shard) = replica.location(tenant) {
             return Standing::At(shard);
         }

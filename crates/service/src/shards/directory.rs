@@ -12,7 +12,7 @@ use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::record::Hash;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::shard::{Location, ShardRequest, ShardStep};
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +34,7 @@ pub(super) enum Presence {
 }
 
 impl Presence {
-    pub(super) fn of(replica: &Replica, tenant: &str) -> Self {
+    pub(super) fn of(replica: &ClusterState, tenant: &str) -> Self {
         match replica.location(tenant) {
             Location::Unknown => Self::Unknown,
             Location::Here if replica.tenant_number(tenant).is_some_and(|it| replica.is_gone(it)) => {

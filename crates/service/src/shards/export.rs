@@ -8,7 +8,7 @@ use escapement_actors::ports::Entropy;
 use escapement_audit::backup::Backup;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::record::{ChainHead, Record, erase};
-use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
 use escapement_domain::shard::{Location, PART_BYTES, RECORDS_PER_COMMAND_MAX, ShardStep, original_of};
 use escapement_security::{DataKeys, Permission, Vault, WrappedKeys};
 
@@ -27,7 +27,7 @@ pub struct TenantExport {
     head: ChainHead,
     /// The sequence at which an earlier tenant of this name was deleted, or 0.
     deleted_at: u64,
-    state: Box<Replica>,
+    state: Box<ClusterState>,
     key: Option<(DataKeys, WrappedKeys)>,
 }
 
@@ -41,7 +41,7 @@ fn elsewhere(tenant: &str, shard: &str) -> ServiceError {
 }
 
 /// The number of a tenant that is active in this state.
-pub(super) fn active_number(replica: &Replica, tenant: &str) -> Result<TenantId, ServiceError> {
+pub(super) fn active_number(replica: &ClusterState, tenant: &str) -> Result<TenantId, ServiceError> {
     match replica.location(tenant) {
         Location::At(shard) => Err(elsewhere(tenant, &shard)),
         Location::InTransit => Err(ServiceError::Unprepared {
@@ -61,7 +61,7 @@ impl TenantExport {
     ///
     /// # Errors
     /// [`ServiceError`] unless the tenant is active there.
-    pub fn of(cluster: &str, replica: &Replica, tenant: &str) -> Result<Self, ServiceError> {
+    pub fn of(cluster: &str, replica: &ClusterState, tenant: &str) -> Result<Self, ServiceError> {
         let number = active_number(replica, tenant)?;
         let state = Box::new(replica.extract(number));
         Ok(Self {

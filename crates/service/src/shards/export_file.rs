@@ -285,14 +285,14 @@ impl<R: Read> ExportReader<R> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::replica::Replica;
+    use escapement_domain::replica::ClusterState;
     use escapement_domain::task::sealed::Sealed;
 
     use super::*;
 
     fn steps() -> Vec<ShardStep> {
         let begin = ChainHead { sequence: 7, hash: Hash::of(b"pruned") };
-        let (manifest, mut parts) = Replica::default().to_parts(begin);
+        let (manifest, mut parts) = ClusterState::default().to_parts(begin);
         let prepare = ShardStep::Prepare { from: None, begin, format: Capability::Shards.since() };
         vec![
             prepare,

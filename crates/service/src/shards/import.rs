@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
-use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
 use escapement_domain::response::Rejection;
 use escapement_domain::security::EncryptedKind;
 use escapement_domain::shard::{
@@ -81,7 +81,7 @@ fn conflict(reason: impl Into<String>) -> ServiceError {
 }
 
 /// The status of an import that is in progress or complete.
-fn import_status(replica: &Replica, tenant: &str, epoch: u64) -> Result<ArrivalStatus, ServiceError> {
+fn import_status(replica: &ClusterState, tenant: &str, epoch: u64) -> Result<ArrivalStatus, ServiceError> {
     match (replica.arrival_status(tenant, epoch), replica.place(tenant)) {
         (ArrivalStatus::Refused(reason), _) => Err(conflict(format!("the import was refused: {reason}"))),
         (ArrivalStatus::Unknown, _) => Err(conflict(format!("no import with epoch {epoch} was started"))),
@@ -95,7 +95,7 @@ fn import_status(replica: &Replica, tenant: &str, epoch: u64) -> Result<ArrivalS
 }
 
 /// The state machine ignores a step that is out of order, which must not look like success to the client.
-fn check_applied(replica: &Replica, request: &ShardRequest) -> Result<(), ServiceError> {
+fn check_applied(replica: &ClusterState, request: &ShardRequest) -> Result<(), ServiceError> {
     let is_applied = match (&request.step, import_status(replica, &request.tenant, request.epoch)?) {
         (ShardStep::Prepare { .. }, ArrivalStatus::Copying(_))
         | (ShardStep::TakeOver, ArrivalStatus::TakenOver(_)) => true,
@@ -182,14 +182,14 @@ impl<'a> ShardService<'a> {
         let left_out = machine.read(|replica| replica.imported_work(tenant, until));
 
         let position =
-            |replica: &Replica| replica.tenants().get(tenant.0 as usize).map(|it| it.head.sequence);
+            |replica: &ClusterState| replica.tenants().get(tenant.0 as usize).map(|it| it.head.sequence);
         loop {
             let (step, before) =
                 machine.read(|replica| (replica.plan_forgoing(tenant, until), position(replica)));
             self.commit_import_step(caller, &ShardRequest { tenant: name.into(), epoch: 0, step }).await?;
 
             // A step of a workflow that ends may open others. A schedule that this node cannot read stays as it is.
-            let is_done = |replica: &Replica| {
+            let is_done = |replica: &ClusterState| {
                 position(replica) == before || replica.imported_work(tenant, until).is_empty()
             };
             if machine.read(is_done) || !self.is_paused(name) {
@@ -219,7 +219,7 @@ impl<'a> ShardService<'a> {
         caller.may(Permission::ManageCluster)?;
         self.barrier().await?;
         self.check_directory(tenant).await?;
-        let is_paused = |replica: &Replica| {
+        let is_paused = |replica: &ClusterState| {
             active_number(replica, tenant).map(|number| replica.queue().is_suspended(number))
         };
         let request =

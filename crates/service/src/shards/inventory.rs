@@ -11,7 +11,7 @@ use escapement_boxed::boxed;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
 use escapement_domain::shard::{Location, Place, original_of};
 use escapement_domain::timestamp::{Span, Timestamp};
 use escapement_security::Permission;
@@ -154,7 +154,7 @@ impl<'a> ShardService<'a> {
 }
 
 /// Every tenant that a cluster knows of, with the number of its current hash chain there.
-fn known_tenants(replica: &Replica) -> Vec<(LocalTenant, Option<TenantId>)> {
+fn known_tenants(replica: &ClusterState) -> Vec<(LocalTenant, Option<TenantId>)> {
     let mut has_copy: BTreeMap<&str, bool> =
         replica.residencies().keys().map(|name| (&**name, false)).collect_tree();
     for (number, chain) in (0..).map(TenantId).zip(replica.tenants()) {

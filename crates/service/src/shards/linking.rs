@@ -9,7 +9,7 @@ use std::time::Duration;
 use escapement_boxed::boxed;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::record::Hash;
-use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
 use escapement_domain::shard::{ShardRequest, ShardStep, original_of};
 use escapement_security::KeyId;
 use serde::{Deserialize, Serialize};
@@ -61,7 +61,7 @@ pub(super) struct Description {
     /// shard at a time.
     master_keys_in_use: BTreeSet<KeyId>,
     pub(super) tenants: Tenants,
-    /// The [former shards](Replica::former_shards) of its tenants.
+    /// The [former shards](ClusterState::former_shards) of its tenants.
     moves: BTreeMap<Arc<str>, BTreeMap<Arc<str>, u64>>,
 }
 
@@ -75,7 +75,7 @@ pub(super) struct Verdict {
     tenants: Tenants,
 }
 
-fn tenants_of(replica: &Replica) -> Tenants {
+fn tenants_of(replica: &ClusterState) -> Tenants {
     let names = replica.tenants().iter().map(|tenant| original_of(&tenant.name).unwrap_or(&tenant.name));
     names
         .filter(|name| *name != CLUSTER_TENANT)
@@ -89,7 +89,7 @@ impl Description {
     }
 
     /// The steps that correct the state of the shard `own`, if this is the description of `shard`.
-    pub(super) fn relocations(&self, shard: &str, own: &str, state: &Replica) -> Vec<ShardRequest> {
+    pub(super) fn relocations(&self, shard: &str, own: &str, state: &ClusterState) -> Vec<ShardRequest> {
         let outdated = self.moves.iter().filter_map(|(tenant, former)| {
             let epoch = former.values().copied().max().unwrap_or(0);
             // A tenant that was deleted there does not displace one that was restored here.

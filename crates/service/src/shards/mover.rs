@@ -18,7 +18,7 @@ use escapement_domain::codec;
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
 use escapement_domain::record::{self, ChainHead, Record};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::shard::{
     ArrivalStatus, Departure, PART_BYTES, Place, RECORDS_PER_COMMAND_MAX, Residency, ShardRequest, ShardStep,
 };
@@ -315,7 +315,7 @@ impl Mover<'_> {
         drop(self.service.deps.read_models.hold());
         let begin = self.service.deps.read_models.begin(number);
         self.service.check_pruned_history(self.tenant, number).await?;
-        self.send(ShardStep::Prepare { from, begin, format: self.read(Replica::format) }).await.map(drop)
+        self.send(ShardStep::Prepare { from, begin, format: self.read(ClusterState::format) }).await.map(drop)
     }
 
     async fn refuse(self, reason: &str) -> Result<(), LinkError> {
@@ -376,7 +376,7 @@ impl Mover<'_> {
         ShardRequest { tenant: self.tenant.clone(), epoch: self.epoch, step }
     }
 
-    fn read<T>(self, reader: impl FnOnce(&Replica) -> T) -> T {
+    fn read<T>(self, reader: impl FnOnce(&ClusterState) -> T) -> T {
         self.service.deps.machine.read(reader)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use escapement_boxed::boxed;
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
-use escapement_domain::replica::{CLUSTER_TENANT, Replica};
+use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
 use escapement_domain::response::Rejection;
 use escapement_domain::shard::{
     ArrivalStatus, Departure, Location, Place, ShardRejection, ShardRequest, ShardStep,
@@ -67,7 +67,7 @@ pub struct MoveView {
 
 impl MoveView {
     /// The view that follows from one cluster's state alone.
-    pub(super) fn of(replica: &Replica, tenant: &str) -> Self {
+    pub(super) fn of(replica: &ClusterState, tenant: &str) -> Self {
         let residency = replica.residencies().get(tenant).cloned().unwrap_or_default();
         let number = replica.tenant_number(tenant);
         let mut view = Self {

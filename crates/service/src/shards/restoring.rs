@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::shard::ShardRequest;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
@@ -34,13 +34,13 @@ impl PeerTenants {
 
     /// The steps that record, in the restored state of the shard `own`, where tenants have moved since.
     #[must_use]
-    pub fn relocations(&self, own: &str, state: &Replica) -> Vec<ShardRequest> {
+    pub fn relocations(&self, own: &str, state: &ClusterState) -> Vec<ShardRequest> {
         self.0.iter().flat_map(|(shard, peer)| peer.relocations(shard, own, state)).collect()
     }
 
     /// The tenants that moved to the shard `own`, and are neither in its restored state nor on another shard.
     #[must_use]
-    pub fn missing(&self, own: &str, state: &Replica) -> BTreeSet<Arc<str>> {
+    pub fn missing(&self, own: &str, state: &ClusterState) -> BTreeSet<Arc<str>> {
         let is_forwarded = |presence: &Presence| matches!(presence, Presence::Unknown | Presence::At(_));
         let all = self.0.values().flat_map(|peer| &peer.tenants);
         all.filter(|(_, presence)| matches!(presence, Presence::At(shard) if **shard == *own))
@@ -74,8 +74,10 @@ impl<'a> ShardService<'a> {
 
     pub(super) async fn last_move(self, tenant: &str) -> Result<LastMove, ServiceError> {
         self.barrier().await?;
-        let read =
-            |state: &Replica| LastMove { epoch: state.epoch(tenant), presence: Presence::of(state, tenant) };
+        let read = |state: &ClusterState| LastMove {
+            epoch: state.epoch(tenant),
+            presence: Presence::of(state, tenant),
+        };
         Ok(self.deps.machine.read(read))
     }
 

@@ -12,7 +12,7 @@ use escapement_actors::ports::{
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::ExecutionId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::chains::AttemptValues;
 use escapement_domain::workflow::When;
 use escapement_executor::{check_values, is_quick_to_check};
@@ -29,7 +29,7 @@ struct PendingValues {
 }
 
 impl PendingValues {
-    fn add(&mut self, replica: &Replica, step: &Execution) {
+    fn add(&mut self, replica: &ClusterState, step: &Execution) {
         if replica.step_of(step).is_some_and(|(_, run, _)| !run.plan().parameters.is_empty()) {
             self.runs.extend(replica.values_of(step).map(|values| (step.run(), values)));
         }
@@ -83,7 +83,7 @@ impl StartService<'_> {
     }
 
     /// Checks the authors of the calls that lead to an execution, and returns the values of the calling steps.
-    fn authorize_calls(self, replica: &Replica, open: &Execution) -> Result<PendingValues, String> {
+    fn authorize_calls(self, replica: &ClusterState, open: &Execution) -> Result<PendingValues, String> {
         let tenant = replica.tenant_name(open.tenant).cloned().unwrap_or_default();
         let mut pending = PendingValues { tenant, runs: Vec::new() };
         let path = std::iter::successors(Some(open), |inner| {

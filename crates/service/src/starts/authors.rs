@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use escapement_domain::capability::Capability;
 use escapement_domain::grant::GROUP_SUBJECT;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::security::{API_KEY_SUBJECT, KeyLimits};
-use escapement_domain::start::Way;
+use escapement_domain::start::StartSource;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::{Call, CallAuthor, StepWork};
@@ -43,7 +43,7 @@ fn as_author(principal: &Principal) -> Box<CallAuthor> {
 
 /// An author with the key and the grants that they have now; `None` if they are disabled or revoked.
 fn as_principal(
-    replica: &Replica,
+    replica: &ClusterState,
     tenant: &str,
     author: &CallAuthor,
     custom: &CustomRoles,
@@ -133,7 +133,12 @@ impl StartService<'_> {
     }
 
     /// Checks that the author of a call could save it now.
-    pub(super) fn check_author(self, replica: &Replica, tenant: &str, call: &Call) -> Result<(), String> {
+    pub(super) fn check_author(
+        self,
+        replica: &ClusterState,
+        tenant: &str,
+        call: &Call,
+    ) -> Result<(), String> {
         let Some(author) = &call.author else { return Ok(()) };
         let refusal = |reason: &str| {
             format!(
@@ -154,7 +159,7 @@ impl StartService<'_> {
 
         let task = replica.tenant_number(tenant).and_then(|tenant| replica.task(tenant, call.task));
         let task = task.ok_or("the called task was deleted")?;
-        if !caller.reaches(task) || caller.may_start(Way::Call, task).is_err() {
+        if !caller.reaches(task) || caller.may_start(StartSource::Call, task).is_err() {
             return Err(refusal("may no longer start the called task"));
         }
         Ok(())

@@ -10,7 +10,7 @@ mod attempts;
 mod authors;
 mod run_values;
 
-use escapement_domain::start::Way;
+use escapement_domain::start::StartSource;
 
 use crate::access::task_rights::OwnedTask;
 use crate::{Caller, ServiceError};
@@ -22,10 +22,16 @@ crate::feature::feature_service! {
 
 impl Caller {
     /// Requires the right to start a task in one way. A `runner` may only start runs, and retry their own.
-    pub(crate) fn may_start<'a>(&self, way: Way, task: impl Into<OwnedTask<'a>>) -> Result<(), ServiceError> {
+    pub(crate) fn may_start<'a>(
+        &self,
+        way: StartSource,
+        task: impl Into<OwnedTask<'a>>,
+    ) -> Result<(), ServiceError> {
         match way {
-            Way::Manual | Way::Bulk | Way::Retry | Way::Call => self.may_start_task(task),
-            Way::Timer | Way::Backfill | Way::CatchUp => self.may_operate_task(task),
+            StartSource::Manual | StartSource::Bulk | StartSource::Retry | StartSource::Call => {
+                self.may_start_task(task)
+            }
+            StartSource::Timer | StartSource::Backfill | StartSource::CatchUp => self.may_operate_task(task),
             // Schedules, events and chains start a task because its definition says so.
             _ => self.may_change_task(task),
         }

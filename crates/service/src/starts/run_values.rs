@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::run_values::RunValues;
 
 use super::StartService;
@@ -18,7 +18,7 @@ impl<'a> StartService<'a> {
         self.0.site.get().map_or("", |site| site)
     }
 
-    pub(crate) fn add_run_values(self, replica: &Replica, order: &mut AttemptOrder) {
+    pub(crate) fn add_run_values(self, replica: &ClusterState, order: &mut AttemptOrder) {
         let site = self.site();
         let attempt = replica.attempt(order.execution);
         let Some(run) = attempt.and_then(|attempt| RunValues::of(attempt.state, attempt.open, site)) else {

@@ -20,7 +20,7 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Changed;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::BULK_TASKS_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Rejection;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, request_body, shown};
 use escapement_security::Permission;
@@ -154,7 +154,7 @@ impl<'a> TaskService<'a> {
         request: &ApplyRequest<'_>,
     ) -> Result<(TaskChangeRequests, Vec<String>), TaskChangeError> {
         self.barrier().await?;
-        let seen = self.deps.machine.read(Replica::revisions);
+        let seen = self.deps.machine.read(ClusterState::revisions);
         let (names, fresh) = self.identify(caller, &request.tasks).await;
         let named = |name: &str| names.get(name)?.first().copied();
         let ids = request.tasks.iter().zip(&fresh);

@@ -11,7 +11,7 @@ use escapement_actors::intent::TaskChangeRequest;
 use escapement_documents::tasks::placed_calls;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::state::Task;
 use escapement_domain::task::trigger::Trigger;
 use escapement_formats::json::ValidationError;
@@ -23,14 +23,14 @@ type Item = (Arc<str>, TaskChangeRequest);
 /// The tasks as they will be after the changes.
 struct PlannedState<'a> {
     changes: BTreeMap<TaskId, Item>,
-    replica: &'a Replica,
+    replica: &'a ClusterState,
     caller: &'a Caller,
 }
 
 /// Orders the changes, or reports a cycle that they would create.
 pub(crate) fn ordered(
     items: Vec<Item>,
-    replica: &Replica,
+    replica: &ClusterState,
     caller: &Caller,
 ) -> Result<Vec<Item>, ValidationError> {
     let tasks: Vec<TaskId> = items.iter().map(|(_, change)| change.task()).collect();

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use escapement_domain::capability::Capability;
 use escapement_domain::codec::OLDEST;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::security::ApiKey;
 use escapement_domain::task::action::{Action, Operation};
 use escapement_domain::task::definition::{Author, Definition};
@@ -30,7 +30,7 @@ pub(crate) fn label_limit(principal: &Principal) -> &[Arc<str>] {
 }
 
 /// The API key that acts as `subject` now.
-pub(crate) fn key_of<'a>(replica: &'a Replica, tenant: &str, subject: &str) -> Option<&'a ApiKey> {
+pub(crate) fn key_of<'a>(replica: &'a ClusterState, tenant: &str, subject: &str) -> Option<&'a ApiKey> {
     replica.security().api_key_of(replica.tenant_number(tenant)?, subject)
 }
 
@@ -125,7 +125,7 @@ impl TaskService<'_> {
         let author =
             self.deps.machine.read(|replica| with_owner_grant(replica, caller, owner, previous, author))?;
 
-        let format = self.deps.machine.read(Replica::format);
+        let format = self.deps.machine.read(ClusterState::format);
         // The oldest format cannot hold these builtins either, so this is a new cluster about to adopt its
         // format.
         let is_new_cluster = format == OLDEST && is_privileged(&definition.action);

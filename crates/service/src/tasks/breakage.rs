@@ -12,7 +12,7 @@ use escapement_domain::braces;
 use escapement_domain::execution::state::{Execution, Status};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::json::Json;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::action::Action;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::parameters::Parameter;
@@ -58,7 +58,7 @@ struct Dependents {
 }
 
 impl Dependents {
-    fn of(replica: &Replica, tenant: &str, id: TaskId) -> Option<Self> {
+    fn of(replica: &ClusterState, tenant: &str, id: TaskId) -> Option<Self> {
         let task = replica.task(replica.tenant_number(tenant)?, id)?;
         let timers = replica.pending_timers(task.tenant, id);
         let open = replica.open_executions_of(task).take(CHECKED_MAX);
@@ -395,7 +395,7 @@ impl<'a> TaskService<'a> {
     #[boxed('a)]
     async fn find_breakage(self, caller: &Caller, replacements: Replacements) -> Vec<Finding> {
         // Most changes concern tasks without dependents, and need no other thread.
-        let is_needed = |replica: &Replica, task: &Task| {
+        let is_needed = |replica: &ClusterState, task: &Task| {
             replica.open_count(task) > 0
                 || replacements[&task.id]
                     .as_ref()

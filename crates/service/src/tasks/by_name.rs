@@ -13,7 +13,7 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::command::Idempotency;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Rejection;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::name::TaskName;
@@ -126,7 +126,7 @@ impl<'a> TaskService<'a> {
         caller.may_on_some_tasks(Permission::CreateTasks)?;
         let caller = Caller { idempotency: None, consistency: Consistency::Linearizable, ..caller.clone() };
         for _ in 0..PUT_ATTEMPTS_MAX {
-            let seen = self.deps.machine.read(Replica::revisions);
+            let seen = self.deps.machine.read(ClusterState::revisions);
             let put = match self.task_named(&caller, name).await {
                 Ok(id) => {
                     self.replace_named(&caller, id, expected_version, node).await.map(|task| (false, task))

@@ -1,7 +1,7 @@
 //! Checks that the author of a definition may start the tasks that its steps call.
 
 use escapement_documents::tasks::{TaskNames, placed_calls};
-use escapement_domain::start::Way;
+use escapement_domain::start::StartSource;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::workflow::Call;
 use escapement_formats::json::ValidationError;
@@ -24,7 +24,7 @@ impl TaskService<'_> {
                 Some(task) => {
                     format!(
                         "you may not start the called task: {}",
-                        caller.may_start(Way::Call, &task).err()?
+                        caller.may_start(StartSource::Call, &task).err()?
                     )
                 }
                 // The same request creates it.

@@ -8,7 +8,7 @@ use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::execution::state::{Execution, Stage};
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::ledger::Standing;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::chains::WorkflowRun;
 use escapement_domain::task::rules::Requirement;
 use escapement_domain::task::state::{LastExecution, Task};
@@ -36,7 +36,7 @@ pub struct TaskCondition {
 }
 
 impl TaskCondition {
-    pub(super) fn of(task: &Task, replica: &Replica) -> Self {
+    pub(super) fn of(task: &Task, replica: &ClusterState) -> Self {
         let mut condition = Self { is_failing: task.failures > 0, ..Self::default() };
         for open in open_work(task, replica) {
             match open.stage {
@@ -59,11 +59,11 @@ impl TaskCondition {
     }
 }
 
-fn open_steps(run: ExecutionId, replica: &Replica) -> impl Iterator<Item = ExecutionId> {
+fn open_steps(run: ExecutionId, replica: &ClusterState) -> impl Iterator<Item = ExecutionId> {
     replica.workflow_run(run).into_iter().flat_map(WorkflowRun::open_steps)
 }
 
-fn open_work<'a>(task: &'a Task, replica: &'a Replica) -> impl Iterator<Item = &'a Execution> {
+fn open_work<'a>(task: &'a Task, replica: &'a ClusterState) -> impl Iterator<Item = &'a Execution> {
     let ids = replica
         .open_executions_of(task)
         .flat_map(move |id| std::iter::once(*id).chain(open_steps(*id, replica)));
@@ -71,7 +71,7 @@ fn open_work<'a>(task: &'a Task, replica: &'a Replica) -> impl Iterator<Item = &
 }
 
 /// The first open step of a run in which no step is running.
-pub(crate) fn blocked_step(run: ExecutionId, replica: &Replica) -> Option<&Execution> {
+pub(crate) fn blocked_step(run: ExecutionId, replica: &ClusterState) -> Option<&Execution> {
     let steps = || open_steps(run, replica).take(INSPECTED_MAX).filter_map(move |id| replica.execution(id));
     let is_running = steps().any(|step| matches!(step.stage, Stage::Running(_)));
     steps().next().filter(|_| !is_running).map(|step| &**step)

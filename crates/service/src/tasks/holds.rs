@@ -8,7 +8,7 @@ use escapement_documents::tasks::{RequestedState, ValidatedTask};
 use escapement_domain::capability::Capability;
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::start::{Hold, StartRequest};
 use escapement_domain::task::state::{PauseTerms, Task};
 use escapement_formats::json::ValidationError;
@@ -46,7 +46,7 @@ impl PauseEffect {
 }
 
 /// What keeps the executions of a task from beginning.
-fn hold_of(task: &Task, replica: &Replica) -> Option<Hold> {
+fn hold_of(task: &Task, replica: &ClusterState) -> Option<Hold> {
     let frozen = || replica.closed_calendar(task).map(|(name, until)| Hold::Calendar(name.clone(), until));
     replica.is_held(task).then_some(Hold::Paused).or_else(frozen)
 }

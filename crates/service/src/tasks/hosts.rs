@@ -7,9 +7,9 @@ use escapement_domain::agent::{
 };
 use escapement_domain::command::{Programs, WorkerCapabilities};
 use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::{Requirement, Rules};
+use escapement_domain::task::rules::{Requirement, SchedulingRules};
 use escapement_domain::workflow::Plan;
 use escapement_executor::NO_SANDBOX_FACT;
 
@@ -52,7 +52,7 @@ fn refused(agents: &[&Arc<Agent>], work: &Requirement) -> String {
 pub(super) fn obstacle(
     tenant: TenantId,
     needs: &HostRequirement,
-    replica: &Replica,
+    replica: &ClusterState,
 ) -> Option<(&'static str, String)> {
     // A `finally` step goes elsewhere only once the host of its workspace is lost.
     let mut narrowed = needs.clone();
@@ -105,7 +105,7 @@ pub(super) fn obstacle(
 }
 
 /// Whether the instance of a matching host takes no work.
-fn has_unfit(tenant: TenantId, needs: &HostRequirement, replica: &Replica) -> bool {
+fn has_unfit(tenant: TenantId, needs: &HostRequirement, replica: &ClusterState) -> bool {
     [tenant, TenantId::CLUSTER].into_iter().any(|owner| {
         let mut matching =
             replica.agents().of(owner).filter(|(name, agent)| needs.matches(name, &agent.labels));
@@ -114,7 +114,7 @@ fn has_unfit(tenant: TenantId, needs: &HostRequirement, replica: &Replica) -> bo
 }
 
 /// Warns of `hosts` that match no host, name an unknown one, or select only hosts that do not allow the action.
-pub(crate) fn host_warnings(tenant: &str, definition: &Definition, replica: &Replica) -> Vec<String> {
+pub(crate) fn host_warnings(tenant: &str, definition: &Definition, replica: &ClusterState) -> Vec<String> {
     let steps = definition.action.steps();
     if definition.hosts.is_none() && steps.iter().all(|step| step.hosts.is_none()) {
         return Vec::new();
@@ -130,7 +130,7 @@ pub(crate) fn host_warnings(tenant: &str, definition: &Definition, replica: &Rep
             })
             .collect()
     } else {
-        vec![("/hosts".to_owned(), Rules::of(definition).requirement)]
+        vec![("/hosts".to_owned(), SchedulingRules::of(definition).requirement)]
     };
     let tenant = replica.tenant_number(tenant);
     let mut warnings = Vec::new();
@@ -144,7 +144,7 @@ pub(crate) fn host_warnings(tenant: &str, definition: &Definition, replica: &Rep
     warnings
 }
 
-fn warning(tenant: Option<TenantId>, needs: &HostRequirement, replica: &Replica) -> Option<String> {
+fn warning(tenant: Option<TenantId>, needs: &HostRequirement, replica: &ClusterState) -> Option<String> {
     let selector = needs.selector.as_ref()?;
     let known = registered(tenant, selector, replica);
     if known.is_empty() && !names_a_node(selector) {
@@ -172,7 +172,7 @@ fn warning(tenant: Option<TenantId>, needs: &HostRequirement, replica: &Replica)
 fn registered<'a>(
     tenant: Option<TenantId>,
     selector: &HostSelector,
-    replica: &'a Replica,
+    replica: &'a ClusterState,
 ) -> Vec<&'a Arc<Agent>> {
     if !selector.names.is_empty() {
         let matching = |name: &Arc<str>| {
@@ -185,7 +185,7 @@ fn registered<'a>(
     matching.map(|(_, agent)| agent).collect()
 }
 
-fn find<'a>(tenant: Option<TenantId>, name: &Arc<str>, replica: &'a Replica) -> Option<&'a Arc<Agent>> {
+fn find<'a>(tenant: Option<TenantId>, name: &Arc<str>, replica: &'a ClusterState) -> Option<&'a Arc<Agent>> {
     let id = agent_id(tenant.unwrap_or(TenantId::CLUSTER), name);
     replica.agents().get(&id).filter(|agent| !agent.is_revoked)
 }

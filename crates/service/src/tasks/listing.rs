@@ -10,7 +10,7 @@ use escapement_domain::agent::{Agent, HostSelector, agent_id};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::replica::bloom_index::BloomQuery;
 use escapement_domain::schedule::calendar::Calendar;
-use escapement_domain::task::definition::Kind;
+use escapement_domain::task::definition::WorkKind;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
@@ -31,7 +31,7 @@ pub struct TaskFilter {
     /// Only those in this state.
     pub state: Option<TaskState>,
     /// Only those of this kind.
-    pub kind: Option<Kind>,
+    pub kind: Option<WorkKind>,
     /// Only those with this label; any value if there is none.
     pub label: Option<(String, Option<String>)>,
     /// Only those of this name.

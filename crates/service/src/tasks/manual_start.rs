@@ -15,7 +15,7 @@ use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::replica::backlog::job_occurrence;
 use escapement_domain::response::Accepted;
-use escapement_domain::start::{StartRequest, Way};
+use escapement_domain::start::{StartRequest, StartSource};
 use escapement_domain::task::parameter_kinds::ParameterKind;
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::sealed::Sealed;
@@ -82,7 +82,7 @@ impl<'a> TaskService<'a> {
             checked = self.check_run(caller, id, body).await;
         }
         let CheckedStart { start, caller, repetition } = checked?;
-        self.submit_start(&caller, id, start, Way::Manual, repetition).await
+        self.submit_start(&caller, id, start, StartSource::Manual, repetition).await
     }
 
     /// Starts all jobs of a request or none. `body` is such as `{"runs": [{"parameters": {"to": "ann"}}]}`.
@@ -98,7 +98,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<StartedJobs, ServiceError> {
         self.barrier().await?;
         let task = self.require_task(caller, id).await?;
-        caller.may_start(Way::Bulk, &task)?;
+        caller.may_start(StartSource::Bulk, &task)?;
         if !task.takes_jobs() || task.is_metered() {
             let detail = match task.takes_jobs() {
                 true => "the task's definition is too large for a bulk start: start its jobs singly",
@@ -113,10 +113,11 @@ impl<'a> TaskService<'a> {
         let special = special_parameters(&declared);
         let start = self.validate(caller, body, true, move |body| ManualStart::bulk(&declared, body)).await;
         let start = start.map_err(|faults| ServiceError::Invalid { faults })?;
-        let mut start = self.narrow(caller, &task, authorized(caller, &task, start)?, Way::Bulk).await?;
+        let mut start =
+            self.narrow(caller, &task, authorized(caller, &task, start)?, StartSource::Bulk).await?;
         let caller = self.prepare_values(caller, &task, special, &mut start).await?;
         self.date_jobs(&task, &mut start.jobs)?;
-        self.submit_start(&caller, id, start, Way::Bulk, None).await
+        self.submit_start(&caller, id, start, StartSource::Bulk, None).await
     }
 
     /// Checks the files of a start, and encrypts its secret values. `declared` is what they were validated against, so
@@ -140,7 +141,7 @@ impl<'a> TaskService<'a> {
         body: Option<Node<'_>>,
     ) -> Result<CheckedStart<'c>, ServiceError> {
         let task = self.require_task(caller, id).await?;
-        caller.may_start(Way::Manual, &task)?;
+        caller.may_start(StartSource::Manual, &task)?;
 
         let definition = task.rules.has_parameters.then(|| task.definition.open_definition()).transpose()?;
         let parameters = definition.map(|definition| definition.parameters).unwrap_or_default();
@@ -154,7 +155,7 @@ impl<'a> TaskService<'a> {
             }
         };
         let start = authorized(caller, &task, start.map_err(|faults| ServiceError::Invalid { faults })?)?;
-        let mut start = self.narrow(caller, &task, start, Way::Manual).await?;
+        let mut start = self.narrow(caller, &task, start, StartSource::Manual).await?;
         if start.jobs.iter().any(|job| job.role.kind == RunKind::Declared) {
             self.require(Capability::RunRoles, "starts with `regular`").await?;
         }
@@ -172,7 +173,7 @@ impl<'a> TaskService<'a> {
         caller: &Caller,
         task: TaskId,
         start: ManualStart,
-        way: Way,
+        way: StartSource,
         repetition: Option<ValidationError>,
     ) -> Result<StartedJobs, ServiceError> {
         let count = start.jobs.len();
@@ -245,9 +246,9 @@ fn authorized(caller: &Caller, task: &Task, mut start: ManualStart) -> Result<Ma
 }
 
 /// The request of a start without options, which older formats have too.
-fn plain_request(task: TaskId, start: ManualStart, way: Way) -> Request {
+fn plain_request(task: TaskId, start: ManualStart, way: StartSource) -> Request {
     let mut values = start.jobs.into_iter().map(|job| job.parameters);
-    if way == Way::Bulk {
+    if way == StartSource::Bulk {
         return Request::Workflow(
             WorkflowRequest::RunMany { task, parameters: values.collect(), since: Since },
             Since,

@@ -5,9 +5,9 @@
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::monitor::{grace_of, slug_of};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_formats::json::{ValidationError, shown};
 
 use super::TaskService;
@@ -28,8 +28,8 @@ impl TaskService<'_> {
         }
 
         let tenant = self.tenant_number(caller.tenant())?;
-        let is_monitor = grace_of(&Rules::of(definition)).is_some();
-        let has_hidden_slug = |replica: &Replica| {
+        let is_monitor = grace_of(&SchedulingRules::of(definition)).is_some();
+        let has_hidden_slug = |replica: &ClusterState| {
             let monitors = Vec::from_iter(replica.monitors().with_slug(tenant, &slug_of(name)));
             replaced.is_none_or(|id| !monitors.contains(&id))
                 && monitors
@@ -37,7 +37,7 @@ impl TaskService<'_> {
                     .filter_map(|id| replica.task(tenant, *id))
                     .any(|task| !caller.reaches(task))
         };
-        let has_hidden_namesake = |replica: &Replica| {
+        let has_hidden_namesake = |replica: &ClusterState| {
             replaced.is_none_or(|id| !replica.tasks_named(tenant, name).any(|task| task.id == id))
                 && replica.tasks_named(tenant, name).any(|task| !caller.reaches(task))
         };

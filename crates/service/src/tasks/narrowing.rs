@@ -10,7 +10,7 @@ use escapement_domain::agent::{HostSelector, Labels, agent_id};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TenantId;
 use escapement_domain::limits::HOST_NAMES_BYTES_MAX;
-use escapement_domain::start::Way;
+use escapement_domain::start::StartSource;
 use escapement_domain::task::definition::Definition;
 use escapement_domain::task::state::Task;
 use escapement_domain::workflow::Step;
@@ -46,7 +46,7 @@ impl TaskService<'_> {
             Some(on) => narrowed(&candidates, on),
             None => Ok(candidates.labels.into_keys().collect_tree()),
         });
-        hosts.map_err(|detail| invalid(Way::Manual, 0, detail))
+        hosts.map_err(|detail| invalid(StartSource::Manual, 0, detail))
     }
 
     /// Sets the `hosts` of the jobs that have `on`.
@@ -55,7 +55,7 @@ impl TaskService<'_> {
         caller: &Caller,
         task: &Task,
         mut start: ManualStart,
-        way: Way,
+        way: StartSource,
     ) -> Result<ManualStart, ServiceError> {
         let Some(first) = start.selectors.iter().position(Option::is_some) else { return Ok(start) };
         // A label that was just removed must not select its host.
@@ -168,7 +168,7 @@ fn narrowed(candidates: &Candidates, on: &HostSelector) -> Result<BTreeSet<Arc<s
     Ok(hosts)
 }
 
-fn invalid(way: Way, job: usize, detail: String) -> ServiceError {
-    let pointer = if way == Way::Bulk { format!("/runs/{job}/on") } else { "/on".into() };
+fn invalid(way: StartSource, job: usize, detail: String) -> ServiceError {
+    let pointer = if way == StartSource::Bulk { format!("/runs/{job}/on") } else { "/on".into() };
     ServiceError::Invalid { faults: vec![ValidationError { pointer, detail }] }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::task::state::Task;
 use escapement_domain::timestamp::Timestamp;
 use escapement_formats::json::ValidationError;
@@ -46,7 +46,7 @@ impl TaskService<'_> {
                 errors.push(ValidationError { pointer: format!("{pointer}{place}"), detail: detail.into() });
             }
         }
-        let rules = Rules::of(definition);
+        let rules = SchedulingRules::of(definition);
         let limit = self
             .deps
             .machine

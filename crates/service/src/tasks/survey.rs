@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::state::{LastExecution, Task};
 use escapement_domain::timestamp::Timestamp;
 use escapement_security::Permission;
@@ -92,7 +92,7 @@ impl SurveyedTask {
 }
 
 impl TaskSurvey {
-    fn add(&mut self, task: &Task, caller: &Caller, replica: &Replica) {
+    fn add(&mut self, task: &Task, caller: &Caller, replica: &ClusterState) {
         for label in task.rules.claims.iter().flat_map(|claims| &claims.labels) {
             *self.labels.entry(label.clone()).or_default() += 1;
         }

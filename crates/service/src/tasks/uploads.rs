@@ -9,7 +9,7 @@ use escapement_actors::ports::{ArtifactKey, ArtifactWriter};
 use escapement_boxed::boxed;
 use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::record::Hash;
-use escapement_domain::start::{NewJob, Way};
+use escapement_domain::start::{NewJob, StartSource};
 use escapement_domain::task::parameter_kinds::{FILE_BYTES_MAX, ParameterKind, Upload};
 use escapement_domain::task::parameters::{Parameter, by_name};
 use escapement_domain::task::sealed::Sealed;
@@ -141,7 +141,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<IncomingFile, ServiceError> {
         self.barrier().await?;
         let task = self.require_task(caller, id).await?;
-        caller.may_start(Way::Manual, &task)?;
+        caller.may_start(StartSource::Manual, &task)?;
         if ParameterKind::File.names(&task.definition.open_definition()?.parameters).next().is_none() {
             return Err(invalid(String::new(), "the task has no parameter of `type: file`".into()));
         }

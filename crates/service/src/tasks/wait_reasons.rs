@@ -2,7 +2,7 @@
 
 use escapement_domain::execution::state::{Execution, Stage};
 use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::chains::WorkflowRun;
 use escapement_domain::replica::placement::{ConcurrencyLimit, WaitsFor};
 use escapement_domain::schedule::jitter_of;
@@ -47,7 +47,7 @@ pub(crate) fn waits(
     caller: &Caller,
     task: &Task,
     next: Option<Timestamp>,
-    replica: &Replica,
+    replica: &ClusterState,
     now: Timestamp,
 ) -> Vec<Wait> {
     let name_of = |id| caller.name_by_id(replica, task.tenant, id);
@@ -87,7 +87,7 @@ pub(crate) fn waits(
 }
 
 /// The successes that a join by date or a rerun lacks.
-fn of_incomplete_date(task: &Task, replica: &Replica, name_of: NameOf<'_>) -> Option<Wait> {
+fn of_incomplete_date(task: &Task, replica: &ClusterState, name_of: NameOf<'_>) -> Option<Wait> {
     let rerun = replica.pending_rerun(task.tenant, task.id);
     let purpose = if rerun.is_some() { ", to go on with a rerun" } else { "" };
     let (date, lacking) = rerun.or_else(|| {
@@ -102,7 +102,7 @@ fn of_incomplete_date(task: &Task, replica: &Replica, name_of: NameOf<'_>) -> Op
     })
 }
 
-fn of_timers(task: &Task, replica: &Replica) -> Option<Wait> {
+fn of_timers(task: &Task, replica: &ClusterState) -> Option<Wait> {
     let pending = replica.pending_timers(task.tenant, task.id)?;
     let obstacle = replica.timer_obstacle(task).map(|reason| format!("; none fires while {reason}"));
     let (count, first) = (pending.count(), pending.first()?.id().at);
@@ -113,7 +113,7 @@ fn of_timers(task: &Task, replica: &Replica) -> Option<Wait> {
 }
 
 /// The first requirement of a task, or of its steps, that no worker or host satisfies.
-fn missing_offer(task: &Task, replica: &Replica) -> Option<Wait> {
+fn missing_offer(task: &Task, replica: &ClusterState) -> Option<Wait> {
     let requirements = if task.rules.is_workflow() {
         let steps = Plan::of_sealed(&task.definition).steps;
         steps.iter().map(|step| step.rules.requirement.clone()).collect()
@@ -174,7 +174,7 @@ fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
     }
 }
 
-fn of_execution(open: &Execution, task: &Task, replica: &Replica, name_of: NameOf<'_>) -> Wait {
+fn of_execution(open: &Execution, task: &Task, replica: &ClusterState, name_of: NameOf<'_>) -> Wait {
     let next = match task.rules.overlap {
         _ if task.rules.has_timers => "timers fire regardless",
         Overlap::Skip if open.host().is_some() => "the next occurrence is skipped on this host while it runs",
@@ -226,11 +226,11 @@ fn frozen(calendar: &str, until: Timestamp) -> String {
 }
 
 /// The hold that keeps an execution from beginning, from its next attempt, or from its next steps.
-fn hold_on(open: &Execution, replica: &Replica) -> Option<Hold> {
+fn hold_on(open: &Execution, replica: &ClusterState) -> Option<Hold> {
     replica.hold_on(open).or_else(|| replica.hold_on_run(open))
 }
 
-fn parked(open: &Execution, replica: &Replica) -> Option<(&'static str, String)> {
+fn parked(open: &Execution, replica: &ClusterState) -> Option<(&'static str, String)> {
     Some(match hold_on(open, replica)? {
         Hold::Calendar(name, until) => ("calendar", frozen(&name, until)),
         _ => ("held", HELD.into()),
@@ -238,7 +238,7 @@ fn parked(open: &Execution, replica: &Replica) -> Option<(&'static str, String)>
 }
 
 /// The first part of a run, at any depth of calls, that waits for an approval, a hold or a calendar.
-fn stalled_part(run: ExecutionId, replica: &Replica) -> Option<(ExecutionId, Option<Hold>)> {
+fn stalled_part(run: ExecutionId, replica: &ClusterState) -> Option<(ExecutionId, Option<Hold>)> {
     let mut pending = vec![run];
     for _ in 0..EXECUTIONS_MAX {
         let Some(open) = replica.execution(pending.pop()?) else { continue };
@@ -253,7 +253,7 @@ fn stalled_part(run: ExecutionId, replica: &Replica) -> Option<(ExecutionId, Opt
 }
 
 /// Explains the wait for an earlier run that is stalled. That run has begun, so no override overtakes it.
-pub(crate) fn behind_stalled_run(open: &Execution, replica: &Replica) -> Option<String> {
+pub(crate) fn behind_stalled_run(open: &Execution, replica: &ClusterState) -> Option<String> {
     if open.stage != Stage::Held || open.id.is_step() || open.is_delayed() {
         return None;
     }
@@ -282,7 +282,11 @@ pub(crate) fn behind_stalled_run(open: &Execution, replica: &Replica) -> Option<
 }
 
 /// The waits that the stage does not show: for a hold, a calendar, a delay or a key, and after a worker handed it back.
-fn before_queue(open: &Execution, replica: &Replica, name_of: NameOf<'_>) -> Option<(&'static str, String)> {
+fn before_queue(
+    open: &Execution,
+    replica: &ClusterState,
+    name_of: NameOf<'_>,
+) -> Option<(&'static str, String)> {
     let options = open.options();
     match open.stage {
         _ if let Some(awaited) = replica.awaited_by(open, name_of) => {
@@ -348,7 +352,7 @@ fn before_queue(open: &Execution, replica: &Replica, name_of: NameOf<'_>) -> Opt
 }
 
 /// Returns why a queued execution is waiting, as a code and an explanation.
-pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, String) {
+pub(crate) fn queued(open: &Execution, replica: &ClusterState) -> (&'static str, String) {
     if let Some(wait) = parked(open, replica) {
         return wait;
     }
@@ -421,16 +425,16 @@ pub(crate) fn queued(open: &Execution, replica: &Replica) -> (&'static str, Stri
 }
 
 /// Explains what an open execution is waiting for; `None` if it is running.
-pub(crate) fn waiting_for(caller: &Caller, open: &Execution, replica: &Replica) -> Option<String> {
+pub(crate) fn waiting_for(caller: &Caller, open: &Execution, replica: &ClusterState) -> Option<String> {
     explain_wait(open, replica, &|id| caller.name_by_id(replica, open.tenant, id))
 }
 
 /// Whether [`waiting_for`] has an explanation.
-pub(crate) fn is_waiting(open: &Execution, replica: &Replica) -> bool {
+pub(crate) fn is_waiting(open: &Execution, replica: &ClusterState) -> bool {
     explain_wait(open, replica, &|id| id.to_string()).is_some()
 }
 
-fn explain_wait(open: &Execution, replica: &Replica, name_of: NameOf<'_>) -> Option<String> {
+fn explain_wait(open: &Execution, replica: &ClusterState, name_of: NameOf<'_>) -> Option<String> {
     match open.stage {
         _ if let Some((_, detail)) = before_queue(open, replica, name_of) => Some(detail),
         Stage::Running(_) | Stage::RunningSteps { .. } => None,
@@ -442,7 +446,7 @@ fn explain_wait(open: &Execution, replica: &Replica, name_of: NameOf<'_>) -> Opt
 }
 
 /// Why an execution has not started, as a code and an explanation; `None` if it has, or if somebody chose the wait.
-pub(crate) fn unchosen_wait(open: &Execution, replica: &Replica) -> Option<(&'static str, String)> {
+pub(crate) fn unchosen_wait(open: &Execution, replica: &ClusterState) -> Option<(&'static str, String)> {
     // A wait for a task is chosen, so its name is never needed.
     let name_of = |id: TaskId| id.to_string();
     let wait = match open.stage {

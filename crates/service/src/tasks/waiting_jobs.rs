@@ -10,8 +10,8 @@ use escapement_domain::command::Request;
 use escapement_domain::execution::state::{Execution, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::limits::REDEFINED_BYTES_MAX;
-use escapement_domain::replica::Replica;
-use escapement_domain::start::Way;
+use escapement_domain::replica::ClusterState;
+use escapement_domain::start::StartSource;
 use escapement_domain::task::parameters::by_name;
 use escapement_domain::task::state::Task;
 use escapement_formats::json::ValidationError;
@@ -109,7 +109,7 @@ impl<'a> TaskService<'a> {
         self.barrier().await?;
         let task = self.require_task(caller, id).await?;
         caller.may_operate_task(&task)?;
-        caller.may_start(Way::Manual, &task)?;
+        caller.may_start(StartSource::Manual, &task)?;
         self.require(Capability::RetryRules, "changes of waiting jobs").await?;
         self.check_no_older_retry(&task)?;
 
@@ -131,12 +131,12 @@ impl<'a> TaskService<'a> {
 
         let mut jobs = jobs.into_iter().peekable();
         while let Some(first) = jobs.next() {
-            let mut bytes = Replica::redefinition_bytes(&first, &task);
+            let mut bytes = ClusterState::redefinition_bytes(&first, &task);
             let mut batch = vec![first.id];
-            while let Some(next) =
-                jobs.next_if(|next| bytes + Replica::redefinition_bytes(next, &task) <= REDEFINED_BYTES_MAX)
+            while let Some(next) = jobs
+                .next_if(|next| bytes + ClusterState::redefinition_bytes(next, &task) <= REDEFINED_BYTES_MAX)
             {
-                bytes += Replica::redefinition_bytes(&next, &task);
+                bytes += ClusterState::redefinition_bytes(&next, &task);
                 batch.push(next.id);
             }
             let request = Request::Redefine { task: id, version: task.version, jobs: batch, since: Since };

@@ -42,7 +42,7 @@ pub(super) type Place = (Option<Arc<str>>, Option<Arc<str>>);
 
 /// How a case ended in a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Outcome {
+pub(super) struct CaseOutcome {
     pub(super) status: CaseStatus,
     /// Counted only for a case that has failed.
     attempts: u32,
@@ -100,7 +100,7 @@ pub(super) struct RunRecord {
     /// The place, the full name, and the name if that differs.
     new_cases: Vec<(usize, Arc<str>, Option<Box<str>>)>,
     /// The distance from the previous changed case, and the outcome unless the case is absent.
-    changes: Vec<(usize, Option<Outcome>)>,
+    changes: Vec<(usize, Option<CaseOutcome>)>,
     /// The executions of the places in which a case has failed.
     executions: Vec<(usize, ExecutionId)>,
     /// Its size before compression, if it was read.
@@ -114,7 +114,7 @@ pub(super) struct Case {
     pub(super) full_name: Arc<str>,
     name: Option<Box<str>>,
     /// Each outcome, with the record from which it applies.
-    changes: Vec<(usize, Option<Outcome>)>,
+    changes: Vec<(usize, Option<CaseOutcome>)>,
     /// Its number since the base, if it has appeared since.
     number: Option<usize>,
     /// The places from which it has moved, each with the first record in which it was elsewhere.
@@ -170,7 +170,7 @@ impl RunSummary {
 }
 
 impl RunDetails {
-    /// The value of [`Outcome::shard`] for a failure in a shard.
+    /// The value of [`CaseOutcome::shard`] for a failure in a shard.
     fn number_of_shard(&mut self, source: &CaseSource) -> u16 {
         let known = self.shards.iter().rposition(|(execution, _)| *execution == source.execution);
         if known.is_none() {
@@ -194,7 +194,7 @@ pub(super) fn add_projects(known: &mut Vec<String>, projects: &[String]) {
     }
 }
 
-impl Outcome {
+impl CaseOutcome {
     fn of(case: &MergedCase, shard: u16, message_bytes_max: usize) -> Self {
         let message =
             case.message.as_deref().map(|text| &text[..text.floor_char_boundary(message_bytes_max)]);
@@ -245,7 +245,7 @@ impl Case {
     }
 
     /// Its outcome in a record; `None` if that run did not report it.
-    pub(super) fn outcome(&self, record: usize) -> Option<&Outcome> {
+    pub(super) fn outcome(&self, record: usize) -> Option<&CaseOutcome> {
         let later = self.changes.partition_point(|(from, _)| *from <= record);
         self.changes[..later].last()?.1.as_ref()
     }
@@ -258,7 +258,7 @@ impl Case {
         self.changes.iter().any(|(_, outcome)| outcome.as_ref().is_some_and(|it| it.status.has_failed()))
     }
 
-    fn latest(&self) -> Option<&Outcome> {
+    fn latest(&self) -> Option<&CaseOutcome> {
         self.changes.last()?.1.as_ref()
     }
 }
@@ -315,7 +315,7 @@ impl History {
                 ));
                 known.cases.len() + new_cases.len() - 1
             };
-            let outcome = Outcome::of(case, shard, message_limit(message_bytes));
+            let outcome = CaseOutcome::of(case, shard, message_limit(message_bytes));
             message_bytes += outcome.message.as_deref().map_or(0, str::len);
             changes.insert(number, Some(outcome));
         }

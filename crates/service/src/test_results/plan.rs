@@ -9,7 +9,7 @@ use escapement_boxed::boxed;
 use escapement_domain::execution::state::{Execution, Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::record::Hash;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::action::Action;
 use escapement_domain::timestamp::Timestamp;
 use escapement_domain::workflow::split::{RECEIPT_PATH, without_shard};
@@ -35,7 +35,7 @@ const DURATION_SAMPLES: usize = 5;
 
 impl<'a> TestResultService<'a> {
     /// Marks the action of an attempt whose plan would not be empty.
-    pub(crate) fn announce_plan(self, state: &Replica, open: &Execution, action: &mut Action) {
+    pub(crate) fn announce_plan(self, state: &ClusterState, open: &Execution, action: &mut Action) {
         let is_shard = open.options().shard.is_some();
         if is_shard
             || action.junit().is_some() && is_retry(open)
@@ -46,7 +46,7 @@ impl<'a> TestResultService<'a> {
         }
     }
 
-    fn quarantined_in(self, state: &Replica, open: &Execution) -> Vec<String> {
+    fn quarantined_in(self, state: &ClusterState, open: &Execution) -> Vec<String> {
         let Some(task) = state.task(open.tenant, open.task) else { return Vec::new() };
         task.activity.carryover.exemptions.quarantined(self.now()).map(|(name, _)| name.to_owned()).collect()
     }

@@ -12,7 +12,7 @@ use escapement_domain::command::{Idempotency, Request};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::COMMAND_BYTES_MAX;
 use escapement_domain::response::{Accepted, Rejection};
-use escapement_domain::start::Way;
+use escapement_domain::start::StartSource;
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::timer::{
     NewTimer, PendingTimers, SETS_PER_COMMAND_MAX, Timer, TimerId, TimerRejection, TimerRequest,
@@ -249,7 +249,7 @@ impl<'a> TimerService<'a> {
     /// The parameters of a task whose timers the caller may set.
     async fn declared(self, caller: &Caller, task: TaskId) -> Result<Declared, ServiceError> {
         let task = self.task_service().require_task(caller, task).await?;
-        caller.may_start(Way::Timer, &task)?;
+        caller.may_start(StartSource::Timer, &task)?;
         if !task.rules.has_timers {
             return Err(rejected(TimerRejection::WrongTrigger));
         }

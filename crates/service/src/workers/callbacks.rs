@@ -29,7 +29,7 @@ use crate::agents::gateway::{Delivered, Delivery};
 use crate::caller::{Caller, Consistency};
 use crate::consistency::CONSISTENCY_TIMEOUT;
 use crate::error::ServiceError;
-use crate::read_models::{ExecutionRow, Outcome};
+use crate::read_models::{AttemptEnding, ExecutionRow};
 
 /// The subject of callbacks in the audit log.
 const SUBJECT: &str = "callback";
@@ -167,8 +167,10 @@ impl<'a> WorkerService<'a> {
         let attempt = row.attempts.iter().find(|attempt| attempt.token == token.fencing);
         // An attempt that was asked to stop ends as cancelled, whatever it reports.
         match attempt.and_then(|attempt| attempt.outcome) {
-            Some(Outcome::Succeeded | Outcome::Failed | Outcome::Cancelled) => Ok((row, caller)),
-            Some(Outcome::TimedOut) if timed_out => Ok((row, caller)),
+            Some(AttemptEnding::Succeeded | AttemptEnding::Failed | AttemptEnding::Cancelled) => {
+                Ok((row, caller))
+            }
+            Some(AttemptEnding::TimedOut) if timed_out => Ok((row, caller)),
             _ => Err(Rejection::StaleLease.into()),
         }
     }
@@ -282,7 +284,7 @@ mod tests {
     use std::time::Duration;
 
     use escapement_domain::command::Programs;
-    use escapement_domain::replica::Replica;
+    use escapement_domain::replica::ClusterState;
     use escapement_security::Role;
 
     use crate::testing::{TestNode, caller};
@@ -295,7 +297,7 @@ mod tests {
         node.worker(Programs::Any);
         let (ada, tasks) = (caller("ada", "acme", &[Role::Editor]), node.service.task_service());
         let task = tasks.create_task(&ada, noop(&node.service)).await.expect("created");
-        let without_attempt = node.machine.read(Replica::fork);
+        let without_attempt = node.machine.read(ClusterState::fork);
         let run = tasks.start_job(&ada, task.id, None).await.expect("started").first;
         let token = format!("cb-1-{}-{:032x}", run.attempts[0].token, 0).parse().expect("a lease token");
         let workers = node.service.worker_service();

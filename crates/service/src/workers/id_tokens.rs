@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::ports::{AttemptOrder, Clock};
 use escapement_executor::IdTokenSource;
 use escapement_security::{ClusterKey, CustomRoles, Keys, Permission, Role, Vault};
@@ -18,7 +18,7 @@ const TOKEN_LIFETIME: Duration = Duration::from_secs(5 * 60);
 #[must_use]
 pub fn id_token_source(
     issuer: &str,
-    machine: Arc<Machine>,
+    machine: Arc<LocalReplica>,
     (keys, vault): (Keys, Vault),
     clock: Arc<dyn Clock>,
 ) -> IdTokenSource {
@@ -49,7 +49,7 @@ pub fn id_token_source(
     })
 }
 
-fn is_owner_disabled(machine: &Machine, order: &AttemptOrder) -> bool {
+fn is_owner_disabled(machine: &LocalReplica, order: &AttemptOrder) -> bool {
     machine.read(|replica| {
         let replica = replica.for_attempts_of(&order.tenant);
         let tenant = replica.tenant_number(&order.tenant);
@@ -60,7 +60,7 @@ fn is_owner_disabled(machine: &Machine, order: &AttemptOrder) -> bool {
 /// The task owner's current permissions. `None` if the owner is a person, whose permissions are only known
 /// from their own token.
 fn permissions_of(
-    machine: &Machine,
+    machine: &LocalReplica,
     order: &AttemptOrder,
     custom: &CustomRoles,
 ) -> Option<Vec<&'static str>> {

@@ -19,7 +19,7 @@ use escapement_domain::execution::state::{Execution, Occurrence};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::json::Json;
 use escapement_domain::record::Hash;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Rejection;
 use escapement_domain::task::parameters::Parameter;
 use escapement_domain::task::sealed::Sealed;
@@ -170,7 +170,7 @@ pub struct ApprovalReview {
 }
 
 impl WaitingApproval {
-    fn of(replica: &Replica, open: &Execution, caller: &Caller) -> Option<Self> {
+    fn of(replica: &ClusterState, open: &Execution, caller: &Caller) -> Option<Self> {
         let Occurrence::Step { run, step: position, .. } = open.occurrence else { return None };
         let rules = replica.approval_of(open)?.clone();
         let task = replica.task(open.tenant, open.task).filter(|task| caller.reaches(task))?;

@@ -10,10 +10,10 @@ use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
 use escapement_domain::command::{RecalledRun, RecalledSkip, RecalledStep, Reopening, Request};
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::chains::{StepOutcome, tasks_document};
 use escapement_domain::response::Rejection;
-use escapement_domain::start::Way;
+use escapement_domain::start::StartSource;
 use escapement_domain::task::rules::After;
 use escapement_domain::task::trigger::AfterCondition;
 use escapement_domain::timestamp::Timestamp;
@@ -210,7 +210,10 @@ impl<'a> WorkflowService<'a> {
                         || self.execution_service().may_control(caller, row).is_ok()
                 }
                 None => caller
-                    .may_start(Way::Retry, self.task_service().find_task(caller.tenant(), task).as_ref())
+                    .may_start(
+                        StartSource::Retry,
+                        self.task_service().find_task(caller.tenant(), task).as_ref(),
+                    )
                     .is_ok(),
             };
             if !is_allowed {
@@ -235,7 +238,7 @@ impl<'a> WorkflowService<'a> {
         as_of: u64,
     ) -> Result<Option<RecalledRun>, ServiceError> {
         let tenant = row.tenant;
-        let awaited = |replica: &Replica| replica.chains().graph().is_awaited(tenant, row.task);
+        let awaited = |replica: &ClusterState| replica.chains().graph().is_awaited(tenant, row.task);
         if !row.follows() && !self.deps.machine.read(awaited) {
             return Ok(None);
         }
@@ -256,7 +259,7 @@ impl<'a> WorkflowService<'a> {
         if let Some(date) = row.occurrence.date() {
             return self.date_service().outcomes_for_retry(row, date);
         }
-        let after = |replica: &Replica| replica.chains().graph().after(row.tenant, row.task).cloned();
+        let after = |replica: &ClusterState| replica.chains().graph().after(row.tenant, row.task).cloned();
         let Some(after) = self.deps.machine.read(after) else { return Ok(None) };
         let only_failures = after.condition == AfterCondition::AnyFailed;
         let mut ends = Vec::new();
@@ -322,7 +325,7 @@ impl<'a> WorkflowService<'a> {
     }
 
     fn is_open(self, rows: &RunExecutions) -> bool {
-        let known = |replica: &Replica| replica.chains().run(rows.first.id).is_some();
+        let known = |replica: &ClusterState| replica.chains().run(rows.first.id).is_some();
         rows.last.values().any(|row| !row.status.is_final()) || self.deps.machine.read(known)
     }
 

@@ -14,7 +14,7 @@ use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::ExecutionId;
 use escapement_domain::limits::{COMMAND_BYTES_MAX, NAME_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_domain::response::Rejection;
-use escapement_domain::start::{REASON_BYTES_MAX, Way};
+use escapement_domain::start::{REASON_BYTES_MAX, StartSource};
 use escapement_domain::task::sealed::Sealed;
 use escapement_domain::workflow::split::{SplitState, receipt};
 use escapement_domain::workflow::{KeptStep, Plan, PlannedStep, RecalledWorkflow, RetryFrom, StepEnd};
@@ -239,7 +239,8 @@ impl<'a> WorkflowService<'a> {
         let Some(task) = self.task_service().find_task(caller.tenant(), run.task) else { return Ok(()) };
         let definition = definition.open_definition()?;
         let refused = self.access_service().refused_steps(caller, StepUse::Run, &task.owner, &definition, "");
-        let ungranted = caller.may_start(Way::Retry, OwnedTask::written(&task.owner, &definition)).err();
+        let ungranted =
+            caller.may_start(StartSource::Retry, OwnedTask::written(&task.owner, &definition)).err();
         let detail = refused.first().map(|error| format!("{}: {}", error.pointer, error.detail));
         let Some(detail) = detail.or(ungranted.map(|_| "your grants do not cover its labels".into())) else {
             return Ok(());

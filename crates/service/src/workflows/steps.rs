@@ -11,7 +11,7 @@ use escapement_boxed::boxed;
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::command::Request;
 use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::execution::state::{Occurrence, Status};
 use escapement_domain::identifier::{ExecutionId, TenantId};
 use escapement_domain::json::{Alteration, Json};
@@ -268,7 +268,7 @@ impl<'a> WorkflowService<'a> {
             }
             _ => return None,
         };
-        let binding = Some(Arc::new(Binding { matrix, matrix_record: None, ..(**binding).clone() }));
+        let binding = Some(Arc::new(ExecutionInputs { matrix, matrix_record: None, ..(**binding).clone() }));
         Some(Arc::new(ExecutionRow { binding, ..row.clone() }))
     }
 

@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 
 use super::paths::{Target, split};
-use super::place::{CHUNK_BYTES, Entry, Kind, Place, Waiter};
+use super::place::{CHUNK_BYTES, Entry, EntryKind, Place, Waiter};
 
 pub(super) struct Folder<'a> {
     pub(super) waiter: &'a Waiter,
@@ -31,9 +31,9 @@ impl Place for Folder<'_> {
             found => found?,
         };
         let kind = match found.file_type() {
-            it if it.is_file() => Kind::File,
-            it if it.is_dir() => Kind::Folder,
-            _ => Kind::Other,
+            it if it.is_file() => EntryKind::File,
+            it if it.is_dir() => EntryKind::Folder,
+            _ => EntryKind::Other,
         };
         // A writer can set the modification time back, but not the change time.
         let times = [found.mtime(), found.mtime_nsec(), found.ctime(), found.ctime_nsec()];

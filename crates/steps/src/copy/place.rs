@@ -18,7 +18,7 @@ pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const CHUNK_BYTES: usize = 256 * 1024;
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Kind {
+pub(super) enum EntryKind {
     File,
     Folder,
     Other,
@@ -27,7 +27,7 @@ pub(super) enum Kind {
 /// What is at a path, after following symbolic links.
 #[derive(PartialEq)]
 pub(super) struct Entry {
-    pub(super) kind: Kind,
+    pub(super) kind: EntryKind,
     pub(super) size: u64,
     pub(super) mode: Option<u32>,
     /// Changes when the file is written. Those of two kinds of places are never equal.

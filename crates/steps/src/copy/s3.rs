@@ -19,7 +19,7 @@ use object_store::{
 use url::Url;
 
 use super::paths::Target;
-use super::place::{Entry, Kind, Place, RESPONSE_TIMEOUT, Waiter};
+use super::place::{Entry, EntryKind, Place, RESPONSE_TIMEOUT, Waiter};
 use crate::attempt::Failure;
 use crate::inputs::Inputs;
 
@@ -234,7 +234,7 @@ impl Place for Bucket<'_> {
             found => found?.meta,
         };
         let version = format!("s3 {} {}", found.last_modified.timestamp(), found.e_tag.unwrap_or_default());
-        Ok(Some(Entry { kind: Kind::File, size: found.size, mode: None, version }))
+        Ok(Some(Entry { kind: EntryKind::File, size: found.size, mode: None, version }))
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {

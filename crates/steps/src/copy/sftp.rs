@@ -20,7 +20,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use url::Url;
 
 use super::paths::Target;
-use super::place::{CHUNK_BYTES, Entry, Kind, Place, RESPONSE_TIMEOUT, Waiter, no_response};
+use super::place::{CHUNK_BYTES, Entry, EntryKind, Place, RESPONSE_TIMEOUT, Waiter, no_response};
 use crate::attempt::Failure;
 use crate::inputs::Inputs;
 
@@ -286,13 +286,13 @@ impl Place for Server<'_> {
             found => found?,
         };
         let kind = match found.file_type() {
-            FileType::File => Kind::File,
-            FileType::Dir => Kind::Folder,
+            FileType::File => EntryKind::File,
+            FileType::Dir => EntryKind::Folder,
             // The protocol lets a server leave out the type.
-            _ if found.permissions.unwrap_or(0) <= 0o7777 => Kind::File,
-            _ => Kind::Other,
+            _ if found.permissions.unwrap_or(0) <= 0o7777 => EntryKind::File,
+            _ => EntryKind::Other,
         };
-        if kind == Kind::File && found.size.is_none() {
+        if kind == EntryKind::File && found.size.is_none() {
             return Err(io::Error::other("the server does not report its size"));
         }
         let version = format!("sftp {}", found.mtime.unwrap_or(0));

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::projection::lent;
 use escapement_boxed::boxed;
 use escapement_domain::codec::Since;
@@ -14,7 +14,7 @@ use escapement_domain::event::{AttemptEnded, Event};
 use escapement_domain::execution::state::{Execution, Holder, Occurrence, Stage};
 use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::record::{Record, RecordHeader};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::Timestamp;
 
 use super::{AttributeValue, Span, SpanId, Spans, TraceId, TraceSpanKind};
@@ -22,7 +22,7 @@ use crate::Metrics;
 
 /// Emits execution spans until the state is dropped, if tracing is enabled.
 #[boxed]
-pub async fn trace_executions(machine: Arc<Machine>, spans: Spans, metrics: Metrics) {
+pub async fn trace_executions(machine: Arc<LocalReplica>, spans: Spans, metrics: Metrics) {
     if !spans.is_enabled() {
         return;
     }
@@ -128,7 +128,7 @@ impl OpenExecution {
     }
 }
 
-fn open_in(replica: &Replica) -> BTreeMap<ExecutionId, OpenExecution> {
+fn open_in(replica: &ClusterState) -> BTreeMap<ExecutionId, OpenExecution> {
     replica.executions().iter().map(|(id, execution)| (*id, OpenExecution::of(execution))).collect()
 }
 
@@ -257,7 +257,7 @@ fn error_of(ended: Option<&AttemptEnded>) -> Option<String> {
 }
 
 impl EndedSpan {
-    fn span(self, replica: &Replica, tenant: TenantId, at: Timestamp) -> Span {
+    fn span(self, replica: &ClusterState, tenant: TenantId, at: Timestamp) -> Span {
         let Self { execution, task, open, attempt, outcome, error } = self;
         let text = |name, text: String| (name, AttributeValue::Text(text));
         let mut attributes = vec![

@@ -1,6 +1,6 @@
 //! *only-regular*: joins, waits, watermarks and the ledger use only regular runs.
 
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::ledger::{Day, Entry, Ledger, NoRows, Verdict};
 use escapement_domain::workflow::Wait;
@@ -46,7 +46,7 @@ impl Witness<'_> {
     }
 
     /// A watermark is the ID of the execution that has moved it.
-    pub(super) fn check_watermark(&mut self, id: ExecutionId, binding: &Binding) {
+    pub(super) fn check_watermark(&mut self, id: ExecutionId, binding: &ExecutionInputs) {
         let Some(mut run) = self.runs.get(&id).cloned() else { return };
         run.inputs = Inputs::of(Some(binding));
         self.check_role(id, &run, Some(binding));

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use escapement_domain::by_date::DateEvent;
 use escapement_domain::counting::RunDates;
 use escapement_domain::event::Event;
-use escapement_domain::execution::binding::{Binding, StartOptions};
+use escapement_domain::execution::binding::{ExecutionInputs, StartOptions};
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
 use escapement_domain::json::Json;
@@ -45,7 +45,7 @@ struct Inputs {
 }
 
 impl Inputs {
-    fn of(binding: Option<&Binding>) -> Self {
+    fn of(binding: Option<&ExecutionInputs>) -> Self {
         let values = by_name(binding.and_then(|it| it.parameters.as_ref()));
         Self { values, hosts: StartOptions::of(binding).hosts.clone() }
     }

@@ -1,7 +1,7 @@
 //! *not-repeated* and *same-values*: when work may run again, and with which inputs.
 
 use escapement_domain::by_date::Rerun;
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::json::Json;
 use escapement_domain::timestamp::Timestamp;
@@ -62,7 +62,7 @@ impl Witness<'_> {
     pub(super) fn read_retry(
         &mut self,
         id: ExecutionId,
-        binding: Option<&Binding>,
+        binding: Option<&ExecutionInputs>,
         order: Option<Order>,
         now: Timestamp,
     ) {

@@ -1,7 +1,7 @@
 //! *run-role*: derives the kind and the dates of a run from its request or its origin.
 
 use escapement_domain::counting::{RunDates, RunKind, RunRole};
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::ledger::Day;
@@ -32,7 +32,7 @@ impl Witness<'_> {
         task: TaskId,
         occurrence: Occurrence,
         at: Timestamp,
-        binding: Option<&Binding>,
+        binding: Option<&ExecutionInputs>,
     ) -> Option<(Role, Case)> {
         let now = record.header.at;
         let date = date_at(at, self.definitions.get(&task)?.day_starts_at());
@@ -70,7 +70,7 @@ impl Witness<'_> {
         order: Order,
         task: TaskId,
         at: Timestamp,
-        binding: Option<&Binding>,
+        binding: Option<&ExecutionInputs>,
         owed_since: Timestamp,
     ) -> Option<(Role, Case)> {
         // A request is dated before it is committed, so its task may have had an earlier `day_starts_at` then.
@@ -109,7 +109,7 @@ impl Witness<'_> {
     }
 
     /// Compares the role in a binding with the derived one.
-    pub(super) fn check_role(&mut self, id: ExecutionId, run: &Run, binding: Option<&Binding>) {
+    pub(super) fn check_role(&mut self, id: ExecutionId, run: &Run, binding: Option<&ExecutionInputs>) {
         let recorded = RunRole::of(binding);
         let expected = run.role;
 

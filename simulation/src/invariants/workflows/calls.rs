@@ -12,7 +12,7 @@ use escapement_domain::event::Event;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::record::Record;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 use escapement_domain::timestamp::Timestamp;
 
 use super::{Checked, ensure};
@@ -37,7 +37,7 @@ pub(super) struct CallChecker {
     numbers: BTreeMap<TaskId, u64>,
     definitions: OpenedRules,
     /// The rules of each run, under its id and those of its steps.
-    runs: BTreeMap<ExecutionId, Arc<Rules>>,
+    runs: BTreeMap<ExecutionId, Arc<SchedulingRules>>,
     /// The scheduled time of each step, which is that of its run.
     times: BTreeMap<ExecutionId, Timestamp>,
     format: u8,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use escapement_domain::capability::Capability;
 use escapement_domain::event::Event;
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
 use escapement_domain::start::StartEvent;
@@ -62,7 +62,7 @@ fn number(object: Option<&Sealed>, name: &str) -> Option<i64> {
     number.to_string().trim_end_matches(".0").parse().ok()
 }
 
-fn parameter(binding: Option<&Binding>, name: &str) -> Option<i64> {
+fn parameter(binding: Option<&ExecutionInputs>, name: &str) -> Option<i64> {
     number(binding?.parameters.as_ref(), name)
 }
 

@@ -12,7 +12,7 @@ use escapement_domain::codec::{self, Since};
 use escapement_domain::command::{Command, Origin, Request};
 use escapement_domain::identifier::NodeId;
 use escapement_domain::record::Hash;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_service::agents::LocalCluster;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -120,7 +120,7 @@ impl Link {
     fn refusal_of_empty_node(&self) -> SyncError {
         let request = Request::AdoptFormat { version: codec::VERSION, since: Since };
         let command = Command { stamp: self.world.context.wall().into(), origin: Origin::Scheduler, request };
-        let mut empty = Replica::default();
+        let mut empty = ClusterState::default();
         empty.apply(1, &command, &mut Vec::new());
         match empty.has_revoked(&self.agent, Hash::of(self.agent.1.as_bytes())) {
             true => SyncError::Rejected("revoked".into()),

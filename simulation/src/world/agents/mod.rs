@@ -15,7 +15,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use escapement_actors::agent::{self, AgentDependencies, Ledger as _, Supervisors as _};
+use escapement_actors::agent::{self, AgentDependencies, LoanStore as _, Supervisors as _};
 use escapement_domain::agent::{AgentId, AgentReport, Labels, SCRIPTS_FACT};
 use escapement_domain::command::{Idempotency, Programs, WorkerCapabilities};
 use escapement_domain::record::Hash;

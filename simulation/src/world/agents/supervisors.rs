@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::agent::{Ledger, LocalAttempt, Supervisors};
+use escapement_actors::agent::{LoanStore, LocalAttempt, Supervisors};
 use escapement_actors::ports::Clock as _;
 use escapement_domain::agent::protocol::{
     AttemptId, Chunk, EncodedOrder, MESSAGE_BYTES_MAX, Order, Position, Stream,
@@ -289,7 +289,7 @@ impl HostSupervisors {
     }
 }
 
-impl Ledger for HostSupervisors {
+impl LoanStore for HostSupervisors {
     fn load(&self) -> Vec<(TaskId, io::Result<Vec<u8>>)> {
         let disk = self.disk.lock();
         let read = |task, entry: &Vec<u8>| {

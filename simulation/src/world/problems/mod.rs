@@ -9,7 +9,7 @@ mod tasks;
 
 use std::rc::Rc;
 
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::execution::state::Execution;
 use escapement_domain::identifier::{ExecutionId, TaskId};
 use escapement_domain::task::state::{PauseTerms, Phase};
@@ -65,7 +65,10 @@ impl Order {
                 service.schedule_service().backfill(caller, task, range, None).await.map(drop)
             }
             Self::Skip(task, number) => {
-                service.schedule_service().change_occurrence(caller, task, due(number), Change::Skip).await
+                service
+                    .schedule_service()
+                    .change_occurrence(caller, task, due(number), OccurrenceOverride::Skip)
+                    .await
             }
             Self::Pause(task) => {
                 service.task_service().pause_task(caller, task, PauseTerms::NONE).await.map(drop)

@@ -10,7 +10,7 @@ use crate::footprint::Account;
 use crate::identifier::TenantId;
 use crate::memory::MemoryUsage;
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 
@@ -84,7 +84,7 @@ impl Accounts {
     }
 }
 
-impl Replica {
+impl ClusterState {
     pub(super) fn legacy_memory_usage(&self, tenant: Option<TenantId>) -> MemoryUsage {
         let Accounts { tasks, bulks, backfills, executions, .. } = &self.accounts;
         MemoryUsage {

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 pub(super) use self::legacy::{RUN_BYTES, TASK_BYTES, VALUE_BYTES, bytes_of_task, size_of_value};
 pub(crate) use self::sources::bytes_of_rules;
 pub(super) use self::sources::{Body, Sources};
-use super::Replica;
+use super::ClusterState;
 use super::lease_matching::MarkedJobs;
 use super::queue_counts::QueueCounts;
 use crate::capability::Capability;
@@ -77,7 +77,7 @@ impl Accounts {
 /// Assigns each field of the replica to a kind of [`MemoryUsage`], or declares it flat or free as `account!` does.
 macro_rules! kinds {
     ($($kind:ident = $($counted:ident),+;)+ @flat $($flat:ident),+; @free $($free:ident = $reason:literal),+;) => {
-        impl Replica {
+        impl ClusterState {
             fn complete_memory_usage(&self, tenant: Option<TenantId>) -> MemoryUsage {
                 let Self { $($($counted,)+)+ $($flat,)+ $($free: _,)+ } = self;
                 let _never_called = || { $(require_flat($flat);)+ };
@@ -121,7 +121,7 @@ kinds! {
         zone_data = "the name of a version";
 }
 
-impl Replica {
+impl ClusterState {
     /// The number of executions that wait for a worker, including those that one has handed back.
     #[must_use]
     pub fn queue_depth(&self) -> usize {

@@ -16,7 +16,7 @@ use crate::identifier::{TaskId, TenantId};
 use crate::planted::Bug;
 use crate::replica::index::Index;
 use crate::replica::slots::Slots;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 
@@ -26,7 +26,7 @@ const COUNTED_DEFINITION_BYTES_MIN: usize = 512;
 const COVERED_RULES_BYTES: usize = 256;
 
 /// The bytes of rules beyond the fixed cost of their task or execution.
-pub(crate) fn bytes_of_rules(rules: &Rules) -> usize {
+pub(crate) fn bytes_of_rules(rules: &SchedulingRules) -> usize {
     rules.heap().saturating_sub(COVERED_RULES_BYTES)
 }
 
@@ -60,12 +60,12 @@ footprint! {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Source {
     Definition(Body),
-    Rules(Arc<Rules>),
+    Rules(Arc<SchedulingRules>),
 }
 
 impl Source {
     /// Those of a task or an execution that are large enough to be counted.
-    fn counted(definition: &Sealed, rules: &Arc<Rules>) -> impl Iterator<Item = Self> + use<> {
+    fn counted(definition: &Sealed, rules: &Arc<SchedulingRules>) -> impl Iterator<Item = Self> + use<> {
         let is_long = definition.size() >= COUNTED_DEFINITION_BYTES_MIN;
         let definition = is_long.then(|| Self::Definition(Body(definition.clone())));
         let rules = (bytes_of_rules(rules) > 0).then(|| Self::Rules(rules.clone()));

@@ -20,7 +20,7 @@ use crate::execution::state::{CancelCause, Execution};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::AGENT_CHANGES_PER_COMMAND_MAX;
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
 use crate::timestamp::{Span, Timestamp};
@@ -28,7 +28,7 @@ use crate::timestamp::{Span, Timestamp};
 /// An acceptance that is repeated after this long restarts the timeout, because the attempt has not started yet.
 const ACCEPTANCE_RENEWED_AFTER: Span = Span::seconds(5);
 
-impl Replica {
+impl ClusterState {
     /// The instances of an agent, unless its release or the cluster's format has none.
     #[must_use]
     pub fn instances(&self, agent: &AgentId) -> Option<&Instances> {

@@ -19,12 +19,12 @@ use crate::execution::progress::{AttemptProgress, OutputProgress};
 use crate::execution::state::{Execution, Holder, Stage};
 use crate::limits::{AGENT_CHANGES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX};
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::{Accepted, Rejection};
 use crate::timestamp::Timestamp;
 
-impl Replica {
+impl ClusterState {
     /// Whether an execution's attempt is a Kubernetes Job.
     #[must_use]
     pub fn runs_as_job(&self, open: &Execution) -> bool {

@@ -13,7 +13,7 @@ use crate::execution::state::{CancelCause, Execution, Holder};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::GRANTS_PER_COMMAND_MAX;
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::Work;
 use crate::replica::chains::ended_without_worker;
@@ -23,14 +23,14 @@ use crate::task::rules::NO_HOST;
 use crate::timestamp::Timestamp;
 use crate::workflow::Workspace;
 
-impl Replica {
+impl ClusterState {
     /// Whether an agent can take such an attempt. A bound one goes to its host even if the host does not allow it, so
     /// that it fails with the host's reason instead of waiting.
     fn serves(&self, id: &AgentId, agent: &Agent, lane: &HostLane) -> bool {
         agent.free() > 0 && lane.needs().is_some_and(|needs| self.suits(id, agent, lane.tenant, needs))
     }
 
-    /// As [`Replica::serves`], whether or not the agent has a free slot.
+    /// As [`ClusterState::serves`], whether or not the agent has a free slot.
     pub(in crate::replica) fn suits(
         &self,
         id: &AgentId,

@@ -13,7 +13,7 @@ use crate::agent::loan::{
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{CorrectionEvent, Event, PlacementEvent, RequeueCause, SkipReason};
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::{Holder, Occurrence};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
@@ -220,7 +220,7 @@ impl ApplyContext<'_> {
         // The host's clock may be wrong.
         let handled_at = outcome.handled_at.max(scheduled_at).min(self.at);
         let lent = Some(Arc::new(Lent { host: name.clone(), token, handled_at }));
-        let binding = Some(Arc::new(Binding { lent: lent.clone(), ..Binding::default() }));
+        let binding = Some(Arc::new(ExecutionInputs { lent: lent.clone(), ..ExecutionInputs::default() }));
         let held = false;
         let second = match outcome.decision {
             LentDecision::Started => {

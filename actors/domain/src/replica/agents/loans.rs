@@ -14,10 +14,10 @@ use crate::agent::protocol::WAIT_MAX;
 use crate::identifier::{TaskId, TenantId};
 use crate::limits::LENT_OCCURRENCES_MAX;
 use crate::record::Record;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::placement::ConcurrencyLimit;
 use crate::task::plan::{Timetable, TimetableError};
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::state::{Phase, Task};
 use crate::timestamp::{Span, Timestamp};
 
@@ -35,7 +35,7 @@ fn key_of(task: &Task) -> Option<(AgentId, TaskId)> {
     Some(((task.tenant, task.activity.lent.as_ref()?.host.clone()?), task.id))
 }
 
-impl Replica {
+impl ClusterState {
     /// A task's open loan, and its holder.
     #[must_use]
     pub fn loan_of(&self, task: &Task) -> Option<(&Arc<str>, &Arc<Loan>)> {
@@ -80,7 +80,7 @@ impl Replica {
 
     /// Describes a limit of the tenant that applies to these rules, if there is one.
     #[must_use]
-    pub fn limit_on(&self, tenant: TenantId, rules: &Rules) -> Option<String> {
+    pub fn limit_on(&self, tenant: TenantId, rules: &SchedulingRules) -> Option<String> {
         let exists = |limit: ConcurrencyLimit| self.queue.limit(tenant, &limit).is_some();
         let mut labels = rules.claims.iter().flat_map(|claims| &claims.labels);
         match labels.find(|label| exists(ConcurrencyLimit::Label(Arc::clone(label)))) {
@@ -165,7 +165,7 @@ impl Replica {
     pub(in crate::replica) fn index_offline(
         &mut self,
         task: (TenantId, TaskId),
-        rules: &Rules,
+        rules: &SchedulingRules,
         is_listed: bool,
     ) {
         let Some(host) = rules.borrower() else { return };

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use crate::agent::instance::{Acceptance, InstanceFact, Instances};
 use crate::agent::loan::Loan;
 use crate::agent::{Agent, AgentEvent, AgentId, AgentResult, HeldAttempt, JoinToken, agent_id, node_host};
@@ -128,7 +128,7 @@ fn of_tenant<T>(map: &BTreeMap<AgentId, T>, tenant: TenantId) -> impl Iterator<I
     entries.map(|((_, name), value)| (name, value))
 }
 
-impl Replica {
+impl ClusterState {
     /// The agents and join tokens.
     #[must_use]
     pub fn agents(&self) -> &Agents {

@@ -1,7 +1,7 @@
 //! What a `wait` needs from a date of a task, and the dates that only the ledger can judge.
 //!
 //! The state has one outcome for a date. If the task is not due exactly once, the leader therefore reads the verdicts of the
-//! date, and proposes [`DateRequest::Pass`](crate::by_date::DateRequest::Pass). Only [`Replica::is_passable`] reads no
+//! date, and proposes [`DateRequest::Pass`](crate::by_date::DateRequest::Pass). Only [`ClusterState::is_passable`] reads no
 //! time zone data.
 
 use super::Question;
@@ -10,7 +10,7 @@ use crate::capability::Capability;
 use crate::day::Day;
 use crate::execution::state::Execution;
 use crate::identifier::{TaskId, TenantId};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::task::plan::Timetable;
 use crate::task::rules::Timing;
 use crate::task::state::Task;
@@ -44,7 +44,7 @@ fn previous_date(task: &Task, schedules: &[Timetable], date: Day) -> AwaitedDate
     AwaitedDate { task: task.id, date, need: if was_due { need } else { DateNeed::NoneDue } }
 }
 
-impl Replica {
+impl ClusterState {
     /// What a wait of a run with this date needs; `None` if it waits for no task, or for one success on that date.
     pub(super) fn plan_wait(&self, run: &Execution, wait: &Wait, date: Day) -> Option<AwaitedDate> {
         let task = self.task(run.tenant, wait.awaited_task(run.task)?)?;

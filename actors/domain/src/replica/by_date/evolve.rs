@@ -13,14 +13,14 @@ use crate::execution::state::{Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::Bug;
 use crate::record::Record;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::chains::StepOutcome;
 use crate::replica::deadlines::moving_average;
 use crate::task::sealed::Sealed;
 use crate::timestamp::{Span, Timestamp};
 use crate::workflow::Wait;
 
-impl Replica {
+impl ClusterState {
     /// Follows the records of tasks and executions. It runs first, while an execution that ends is still open.
     pub(in crate::replica) fn follow_dates(&mut self, record: &Record) {
         let tenant = record.header.tenant;

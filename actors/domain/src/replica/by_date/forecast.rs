@@ -11,7 +11,7 @@ use crate::day::Day;
 use crate::deadline::Deadline;
 use crate::execution::state::{Execution, Occurrence, Stage, Status};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::task::state::Task;
 use crate::timestamp::{Span, Timestamp};
 use crate::workflow::{Plan, PlannedStep, Wait, When};
@@ -60,14 +60,14 @@ impl Estimate {
 }
 
 struct Forecast<'a> {
-    replica: &'a Replica,
+    replica: &'a ClusterState,
     tenant: TenantId,
     now: Timestamp,
     known: BTreeMap<Target, Estimate>,
 }
 
 impl<'a> Forecast<'a> {
-    fn new(replica: &'a Replica, tenant: TenantId, now: Timestamp) -> Self {
+    fn new(replica: &'a ClusterState, tenant: TenantId, now: Timestamp) -> Self {
         Self { replica, tenant, now, known: BTreeMap::new() }
     }
 
@@ -243,7 +243,7 @@ struct Watched {
     estimate: Estimate,
 }
 
-impl Replica {
+impl ClusterState {
     /// When a pending occurrence is expected to have succeeded; `None` unless its task has succeeded before.
     #[must_use]
     pub fn expected_end(&self, task: &Task, date: Day, at: Timestamp, now: Timestamp) -> Option<Timestamp> {

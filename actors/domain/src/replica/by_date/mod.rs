@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Replica;
+use super::ClusterState;
 use super::chains::StepOutcome;
 use super::shards::Transfer;
 use crate::codec::Since;
@@ -283,7 +283,7 @@ impl ByDate {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The outcome that joins and waits get from a task for a date.
     #[must_use]
     pub fn outcome_for_date(&self, tenant: TenantId, task: TaskId, date: Day) -> Option<&StepOutcome> {
@@ -334,7 +334,7 @@ impl Replica {
         self.by_date.unrecalled.keys().copied()
     }
 
-    /// Whether the leader has [questions](Replica::date_plans) to answer.
+    /// Whether the leader has [questions](ClusterState::date_plans) to answer.
     #[must_use]
     pub fn has_date_questions(&self) -> bool {
         !self.by_date.questions.is_empty()

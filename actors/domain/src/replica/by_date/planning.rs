@@ -8,7 +8,7 @@ use crate::day::Day;
 use crate::deadline::DeadlineRule;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{TaskId, TenantId};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::business_dates::dated_time;
 use crate::replica::chains::position;
 use crate::schedule::BusinessClock;
@@ -17,7 +17,7 @@ use crate::task::state::{Phase, Task};
 use crate::timestamp::Timestamp;
 use crate::workflow::Wait;
 
-impl Replica {
+impl ClusterState {
     /// The answers that fit in one command.
     #[must_use]
     pub fn date_plans(&self) -> Vec<DatePlan> {

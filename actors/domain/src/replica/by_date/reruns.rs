@@ -14,13 +14,13 @@ use crate::day::Day;
 use crate::event::RunOrigin;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::replica::business_dates::dated_time;
 use crate::response::Rejection;
-use crate::start::Way;
+use crate::start::StartSource;
 
-impl Replica {
+impl ClusterState {
     /// The tasks that a rerun of a task runs, each after those that it needs. They include those that its success would start
     /// anyway. The search ends above [`RERUN_TASKS_MAX`].
     #[must_use]
@@ -144,7 +144,7 @@ impl ApplyContext<'_> {
             if let Some(open) = self.replica.open_run_on(tenant, start, rerun.date) {
                 return Err(RerunRejection::Open(open).into());
             }
-            self.check_start(self.own_task(start.task)?, Way::Manual, 1)?;
+            self.check_start(self.own_task(start.task)?, StartSource::Manual, 1)?;
         }
         if by_date.is_join((tenant, first))
             && !is_forgotten(rerun.date, self.at)

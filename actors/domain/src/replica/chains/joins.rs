@@ -8,11 +8,11 @@ use crate::by_date::{RERUN_TASKS_MAX, RerunEntry};
 use crate::event::RunOrigin;
 use crate::execution::state::{Occurrence, Status};
 use crate::identifier::{TaskId, TenantId};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::task::state::{Phase, Task};
 use crate::task::trigger::AfterCondition;
 
-impl Replica {
+impl ClusterState {
     /// The tasks that the successes of a [rerun](Self::rerun_list) start besides: joins by order, tasks with `after` in a
     /// list of triggers, and their chains. Their runs are no occurrences, so the rerun withdraws none of their results.
     #[must_use]

@@ -27,7 +27,7 @@ pub use runs::{Run, StepOutcome};
 pub(super) use workflows::Workflows;
 pub use workflows::{AttemptValues, WorkflowRun};
 
-use super::Replica;
+use super::ClusterState;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::collecting::CollectTree as _;
@@ -38,7 +38,7 @@ use crate::footprint::{Counted, Tally, account};
 use crate::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::record::Record;
 use crate::replica::shards::Transfer;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use due::DueSteps;
@@ -191,7 +191,7 @@ impl Chains {
     pub(super) fn cause_of(
         &self,
         task: TaskId,
-        rules: &Rules,
+        rules: &SchedulingRules,
         execution: ExecutionId,
         occurrence: Occurrence,
     ) -> Option<String> {
@@ -227,7 +227,7 @@ impl Chains {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The tasks that wait for a task or call it, including those of a bulk that is not created in full.
     #[must_use]
     pub fn dependents(&self, tenant: TenantId, task: TaskId) -> Vec<TaskId> {

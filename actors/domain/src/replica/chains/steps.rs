@@ -19,8 +19,8 @@ use crate::replica::apply::{ApplyContext, check_limit};
 use crate::replica::budget::{VISIT_COST, Work};
 use crate::replica::executions::require_uncalled;
 use crate::response::{Accepted, Rejection};
-use crate::start::Way;
-use crate::task::rules::Rules;
+use crate::start::StartSource;
+use crate::task::rules::SchedulingRules;
 
 impl ApplyContext<'_> {
     /// Rejects dependencies on missing tasks, cycles, and chains that exceed the limits.
@@ -28,7 +28,7 @@ impl ApplyContext<'_> {
         &self,
         tenant: TenantId,
         task: TaskId,
-        rules: &Rules,
+        rules: &SchedulingRules,
     ) -> Result<(), Rejection> {
         let Some(after) = &rules.after else { return Ok(()) };
         let missing = |awaited: &&TaskId| self.replica.task(tenant, **awaited).is_none() && **awaited != task;
@@ -142,7 +142,7 @@ impl ApplyContext<'_> {
         first.iter().try_for_each(|ended| self.check_retry_unclaimed(ended))?;
         for ended in &first {
             if self.replica.has_start_rules() {
-                self.check_start(self.own_task(ended.task)?, Way::Retry, 1)?;
+                self.check_start(self.own_task(ended.task)?, StartSource::Retry, 1)?;
             } else {
                 self.require_enabled_owner(ended.task)?;
             }

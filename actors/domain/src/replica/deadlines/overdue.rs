@@ -2,10 +2,10 @@
 
 use crate::deadline::{Deadline, Progress};
 use crate::execution::state::{Execution, Occurrence};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::timestamp::Timestamp;
 
-impl Replica {
+impl ClusterState {
     /// The deadline that an open run has missed, or will miss at its usual duration.
     ///
     /// A watch ends at its deadline. After that, only the ledger knows the deadline of an occurrence.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use self::keys::PingKeys;
-use super::Replica;
+use super::ClusterState;
 use crate::capability::Capability;
 use crate::event::Event;
 use crate::execution::state::{Execution, Status};
@@ -157,7 +157,7 @@ impl Monitors {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The monitors.
     #[must_use]
     pub fn monitors(&self) -> &Monitors {

@@ -12,7 +12,7 @@ use super::queue::Queue;
 use super::waits::WaitsFor;
 use crate::execution::state::Execution;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
-use crate::task::rules::{Requirement, Rules};
+use crate::task::rules::{Requirement, SchedulingRules};
 
 /// The lines of one tenant that are examined, and as many keys.
 const LINES_MAX: usize = 500;
@@ -49,7 +49,7 @@ impl Line {
     /// Whether an execution with these rules and values could be in it. Of several such lines, it is in the most
     /// [specific](Self::specificity).
     #[must_use]
-    pub fn admits(&self, task: TaskId, rules: &Rules, parameters: Option<&str>) -> bool {
+    pub fn admits(&self, task: TaskId, rules: &SchedulingRules, parameters: Option<&str>) -> bool {
         let claims = rules.claims.as_deref().cloned().unwrap_or_default();
         let applies = |limit: &ConcurrencyLimit| match limit {
             ConcurrencyLimit::Pool(pool) => claims.resources.contains_key(pool),

@@ -9,13 +9,13 @@ use crate::event::Event;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::planted::Bug;
 use crate::record::{ChainHead, Record};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::placement::Condition;
 use crate::shard::{
     Arrival, DepartedAttempt, Departure, MoveFailure, Place, Residency, ShardEvent, ShardFact, original_of,
 };
 
-impl Replica {
+impl ClusterState {
     /// A copied record only extends its hash chain. Its effects arrive with the state.
     pub(in crate::replica) fn evolve_copy(&mut self, record: &Record) {
         let number = record.header.tenant;

@@ -14,7 +14,7 @@ use crate::event::{Event, RequeueCause};
 use crate::execution::state::{Execution, Stage};
 use crate::identifier::{TaskId, TenantId};
 use crate::limits::FIRES_PER_COMMAND_MAX;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::Rejection;
 use crate::shard::{IMPORT_PAUSE_REASON, ImportedWork, ShardStep};
@@ -32,7 +32,7 @@ fn first_due(task: &Task) -> Option<Timestamp> {
     task.next.into_iter().chain(moved).min().filter(|first| *first <= task.updated_at)
 }
 
-impl Replica {
+impl ClusterState {
     fn paused_by_import(&self, tenant: TenantId) -> impl Iterator<Item = &Task> {
         self.tasks_of(tenant, None)
             .filter(|task| task.activity.pause.reason.as_deref() == Some(IMPORT_PAUSE_REASON))

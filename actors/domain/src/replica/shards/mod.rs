@@ -19,7 +19,7 @@ pub(super) use self::transfer::Transfer;
 use super::apply::ApplyContext;
 use super::snapshot::SnapshotError;
 use super::snapshot_parts::{PartWriter, read_part};
-use super::{CLUSTER_TENANT, Replica};
+use super::{CLUSTER_TENANT, ClusterState};
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::collecting::CollectTree as _;
@@ -46,7 +46,7 @@ pub(super) struct Shards {
     /// For each hash chain: its former shards, each with the epoch in which it last left there.
     former_shards: BTreeMap<TenantId, BTreeMap<Arc<str>, u64>>,
     /// The states of tenants that were handed over.
-    frozen: BTreeMap<TenantId, Arc<Replica>>,
+    frozen: BTreeMap<TenantId, Arc<ClusterState>>,
     /// The parts of arriving states.
     staged: BTreeMap<TenantId, Vec<Sealed>>,
 }
@@ -66,7 +66,7 @@ account! {
 #[derive(Clone, Copy, Debug)]
 pub struct RunningAttempt<'a> {
     /// The state that contains its execution and task.
-    pub state: &'a Replica,
+    pub state: &'a ClusterState,
     /// Its execution, whose tenant number and slot refer to `state`.
     pub open: &'a Arc<Execution>,
     /// Its grant.
@@ -102,7 +102,7 @@ impl Shards {
         let (frozen, staged): (Vec<TenantId>, Vec<TenantId>) = read_part("snapshot moves", reader)?;
         let mut shards = Self { residencies, copied, former_shards, ..Self::default() };
         for tenant in frozen {
-            shards.frozen.insert(tenant, Arc::new(Replica::restore_extracted(reader)?));
+            shards.frozen.insert(tenant, Arc::new(ClusterState::restore_extracted(reader)?));
         }
         for tenant in staged {
             shards.staged.entry(tenant).or_default().push(read_part("snapshot arriving state", reader)?);
@@ -119,7 +119,7 @@ impl Shards {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The head of a tenant's hash chain.
     #[must_use]
     pub fn head(&self, tenant: TenantId) -> ChainHead {

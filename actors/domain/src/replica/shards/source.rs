@@ -6,14 +6,14 @@ use super::EXTRACTED;
 use crate::command::AttemptResult;
 use crate::execution::state::Execution;
 use crate::identifier::{ExecutionId, TenantId};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::response::Rejection;
 use crate::shard::{Departure, Place, RelayedEnd, ShardFact, ShardRejection, ShardStep};
 use crate::task::action::{Action, Operation};
 use crate::task::rules::Requirement;
 
-impl Replica {
+impl ClusterState {
     /// An execution whose attempt cannot continue after a handover, because it calls this cluster as its tenant.
     #[must_use]
     pub fn pinned_execution(&self, tenant: TenantId) -> Option<ExecutionId> {

@@ -9,7 +9,7 @@ use crate::execution::decide as execution_rules;
 use crate::identifier::TenantId;
 use crate::limits::{CLOCK_AHEAD_MAX, RESULTS_PER_COMMAND_MAX, TASKS_MAX};
 use crate::record::{ChainHead, Record, version_of};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::response::Rejection;
 use crate::shard::{
@@ -199,12 +199,12 @@ impl ApplyContext<'_> {
         name: &Arc<str>,
         number: TenantId,
         manifest: &Manifest,
-    ) -> Result<Replica, &'static str> {
+    ) -> Result<ClusterState, &'static str> {
         let staged = || self.replica.shards.staged_state(number);
         if staged().digest() != manifest.digest {
             return Err("the state does not match its digest");
         }
-        let state = Replica::restore_extracted(&mut staged()).map_err(|_| "the state cannot be read")?;
+        let state = ClusterState::restore_extracted(&mut staged()).map_err(|_| "the state cannot be read")?;
         if state.tenant_name(EXTRACTED) != Some(name) {
             Err("the state belongs to another tenant")
         } else if self.replica.tasks.len() + state.tasks.len() > TASKS_MAX {

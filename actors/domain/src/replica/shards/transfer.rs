@@ -12,14 +12,14 @@ use crate::collecting::SharedSort as _;
 use crate::execution::state::Execution;
 use crate::identifier::TenantId;
 use crate::record::ChainHead;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::backfills::Backfill;
 use crate::replica::bulk::Bulk;
 use crate::shard::{Manifest, StateWriter};
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 
-/// The tenant's number in a replica from [`Replica::extract`].
+/// The tenant's number in a replica from [`ClusterState::extract`].
 pub const EXTRACTED: TenantId = TenantId(1);
 /// The slot of an open execution whose task was deleted.
 const NO_SLOT: u32 = u32::MAX;
@@ -52,7 +52,7 @@ impl Transfer {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// A replica with only this tenant, under the number [`EXTRACTED`]. It has no search index.
     #[must_use]
     pub fn extract(&self, tenant: TenantId) -> Self {
@@ -74,7 +74,7 @@ impl Replica {
         alone
     }
 
-    /// Encodes a replica from [`Replica::extract`], whose tenant's hash chain ended at `head`.
+    /// Encodes a replica from [`ClusterState::extract`], whose tenant's hash chain ended at `head`.
     #[must_use]
     pub fn to_parts(&self, head: ChainHead) -> (Manifest, Vec<Sealed>) {
         let mut writer = StateWriter::new();

@@ -1,6 +1,6 @@
 //! Holds and enforced calendars. Both park a task's executions outside the queue, where their timeouts do not run.
 //!
-//! Invariants: an execution is parked exactly while [`Replica::hold_on`] names a hold, unless its task awaits a review.
+//! Invariants: an execution is parked exactly while [`ClusterState::hold_on`] names a hold, unless its task awaits a review.
 //! Each grant checks that again. A calendar is closed before
 //! anything is granted at or after the time until which it is known to be open.
 
@@ -15,7 +15,7 @@ use crate::execution::state::Execution;
 use crate::footprint::account;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::replica::shards::Transfer;
 use crate::replica::timers::TaskKey;
@@ -82,7 +82,7 @@ impl Holds {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Whether a task is paused with a hold.
     #[must_use]
     pub fn is_held(&self, task: &Task) -> bool {

@@ -9,7 +9,7 @@ use crate::event::ReleaseCause;
 use crate::execution::state::{Execution, Stage};
 use crate::footprint::{Counted, account};
 use crate::identifier::ExecutionId;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::replica::timers::TaskKey;
 use crate::task::state::Task;
@@ -42,7 +42,7 @@ impl JobKeys {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// A task's open jobs with a key.
     pub fn with_key(&self, task: &Task, key: &Arc<str>) -> impl Iterator<Item = &Execution> + use<'_> {
         let jobs = self.backlogs.keys.0.get(&((task.tenant, task.id), key.clone()));

@@ -7,7 +7,7 @@ use super::Start;
 use crate::capability::Capability;
 use crate::codec::Since;
 use crate::event::{Event, SkipReason};
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::identifier::{ExecutionId, TaskId};
 use crate::limits::{JOBS_PER_TASK_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, STARTS_PER_COMMAND_MAX};
@@ -15,7 +15,7 @@ use crate::replica::apply::{ApplyContext, check_limit};
 use crate::replica::backlog::{LISTED_JOBS_MAX, job_occurrence};
 use crate::replica::placement::ConcurrencyLimit;
 use crate::response::{Accepted, Rejection};
-use crate::start::Way;
+use crate::start::StartSource;
 use crate::task::decide as task_rules;
 use crate::task::definition::Overlap;
 use crate::task::sealed::Sealed;
@@ -53,8 +53,10 @@ impl ApplyContext<'_> {
             task_rules::run(&self.with_host_overlap(current), &self.replica.executions, occurrence, self.at)?;
         for event in &mut events {
             if let Event::TaskScheduled { binding, .. } | Event::TaskSkipped { binding, .. } = event {
-                let given =
-                    |values: &Sealed| Binding { parameters: Some(values.clone()), ..Binding::default() };
+                let given = |values: &Sealed| ExecutionInputs {
+                    parameters: Some(values.clone()),
+                    ..ExecutionInputs::default()
+                };
                 *binding = parameters.map(given).map(Arc::new);
             }
         }
@@ -96,7 +98,11 @@ impl ApplyContext<'_> {
             let occurrence = job_occurrence(command, position);
             let is_backlog = listed + position >= LISTED_JOBS_MAX;
             let binding = (is_backlog || parameters.is_some()).then(|| {
-                Arc::new(Binding { parameters: parameters.cloned(), is_backlog, ..Binding::default() })
+                Arc::new(ExecutionInputs {
+                    parameters: parameters.cloned(),
+                    is_backlog,
+                    ..ExecutionInputs::default()
+                })
             });
             let execution = ExecutionId::of(id, occurrence, scheduled_at);
             Event::TaskScheduled {
@@ -221,11 +227,11 @@ impl ApplyContext<'_> {
         whole: &Execution,
         step: ExecutionId,
         task: &Task,
-        binding: Binding,
+        binding: ExecutionInputs,
     ) -> Event {
         let may_wait = !task.activity.open.is_empty() && !self.may_wait_for(task, whole);
         let is_held = may_wait && task.rules.overlap != Overlap::Allow && self.rivals(task).next().is_some();
-        let start = Start::new(Way::Call, task, Occurrence::Called { step, since: Since }, self.at);
+        let start = Start::new(StartSource::Call, task, Occurrence::Called { step, since: Since }, self.at);
         Start { binding: Some(Arc::new(binding)), ..start }.scheduled(task, is_held)
     }
 

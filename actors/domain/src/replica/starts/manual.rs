@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Start;
 use crate::codec::Since;
-use crate::command::Change;
+use crate::command::OccurrenceOverride;
 use crate::event::Event;
 use crate::execution::state::{Execution, Occurrence, Status};
 use crate::identifier::{CommandId, ExecutionId, TaskId};
@@ -16,21 +16,21 @@ use crate::replica::backlog::job_occurrence;
 use crate::response::{Accepted, Rejection};
 use crate::start::{
     DELAY_MAX, KEY_BYTES_MAX, NewJob, REASON_BYTES_MAX, REQUESTERS_MAX, StartEvent, StartRejection,
-    StartRequest, StartedJob, Way,
+    StartRequest, StartSource, StartedJob,
 };
 use crate::task::decide::{change_occurrence, is_last_run};
 use crate::task::sealed::Sealed;
 use crate::task::state::{Phase, Task};
 use crate::timestamp::{Span, Timestamp};
 
-type Outcome = Result<Accepted, Rejection>;
+type StartResult = Result<Accepted, Rejection>;
 
 impl ApplyContext<'_> {
-    pub(in crate::replica) fn start_request(&mut self, request: &StartRequest) -> Outcome {
+    pub(in crate::replica) fn start_request(&mut self, request: &StartRequest) -> StartResult {
         match request {
             StartRequest::Run { task, jobs, override_reason } => {
                 self.overriding(override_reason.as_ref(), &|step| {
-                    let way = if jobs.len() == 1 { Way::Manual } else { Way::Bulk };
+                    let way = if jobs.len() == 1 { StartSource::Manual } else { StartSource::Bulk };
                     let started = step.start_jobs(*task, way, jobs)?;
                     Ok(Accepted::Started(started, Since))
                 })
@@ -46,7 +46,7 @@ impl ApplyContext<'_> {
                 self.catch_up(*task, instants, *concurrency, *as_of, values)
             }
             StartRequest::Backfill { task, instants, concurrency, values } => {
-                self.backfill(Way::Backfill, *task, instants, *concurrency, values)
+                self.backfill(StartSource::Backfill, *task, instants, *concurrency, values)
             }
             StartRequest::MakeUp { task, instants, concurrency, as_of, values, .. } => {
                 self.make_up(*task, instants, *concurrency, *as_of, values)
@@ -61,10 +61,15 @@ impl ApplyContext<'_> {
     }
 
     /// Starts jobs without options. The response names the first.
-    pub(in crate::replica) fn run(&mut self, task: TaskId, way: Way, values: &[Option<Sealed>]) -> Outcome {
+    pub(in crate::replica) fn run(
+        &mut self,
+        task: TaskId,
+        way: StartSource,
+        values: &[Option<Sealed>],
+    ) -> StartResult {
         if !self.replica.has_start_rules() {
             return match values {
-                [parameters] if way == Way::Manual => self.legacy_run(task, parameters.as_ref()),
+                [parameters] if way == StartSource::Manual => self.legacy_run(task, parameters.as_ref()),
                 _ => self.legacy_bulk_run(task, values),
             };
         }
@@ -76,11 +81,16 @@ impl ApplyContext<'_> {
     }
 
     /// Starts all jobs or none.
-    fn start_jobs(&mut self, id: TaskId, way: Way, jobs: &[NewJob]) -> Result<Vec<StartedJob>, Rejection> {
+    fn start_jobs(
+        &mut self,
+        id: TaskId,
+        way: StartSource,
+        jobs: &[NewJob],
+    ) -> Result<Vec<StartedJob>, Rejection> {
         let task = self.own_task(id)?;
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let budget = self.replica.start_budget(task);
-        if way == Way::Bulk {
+        if way == StartSource::Bulk {
             let starts_max = if task.takes_jobs() && !task.is_metered() { STARTS_PER_COMMAND_MAX } else { 0 };
             check_limit("bulk starts of this task in one request", jobs.len().max(1), starts_max)?;
             self.check_defaults(
@@ -114,7 +124,7 @@ impl ApplyContext<'_> {
                 execution
             } else {
                 if let Some(at) = job.replaces {
-                    let change = Change::Move { to: self.at };
+                    let change = OccurrenceOverride::Move { to: self.at };
                     self.record(self.tenant, Event::TaskOccurrenceChanged { slot, task: id, at, change });
                 }
                 let task = self.replica.tasks.get(slot).ok_or(Rejection::NoSuchTask)?;
@@ -136,7 +146,8 @@ impl ApplyContext<'_> {
         }
         match job.replaces {
             Some(_) if task.phase() != Phase::Active => Err(Rejection::Overtaken { since: Since }),
-            Some(at) => change_occurrence(task, at, Change::Move { to: Timestamp::MAX }, self.at).map(drop),
+            Some(at) => change_occurrence(task, at, OccurrenceOverride::Move { to: Timestamp::MAX }, self.at)
+                .map(drop),
             None => Ok(()),
         }
     }
@@ -200,8 +211,9 @@ impl ApplyContext<'_> {
 
     /// The values that a job would have at a scheduled time, with its defaults, as JSON text.
     fn resolved_values(&self, task: &Task, job: &NewJob, scheduled_at: Timestamp) -> String {
-        let mut event = start_of(job, Way::Manual, task, Occurrence::Manual(CommandId(0)), scheduled_at)
-            .scheduled(task, false);
+        let mut event =
+            start_of(job, StartSource::Manual, task, Occurrence::Manual(CommandId(0)), scheduled_at)
+                .scheduled(task, false);
         self.charge(self.replica.bind_parameters(task, None, &mut event));
         let Event::TaskScheduled { binding: Some(binding), .. } = event else { return "{}".into() };
         binding.parameters.as_ref().and_then(Sealed::text).unwrap_or("{}").to_owned()
@@ -214,7 +226,11 @@ impl ApplyContext<'_> {
     }
 
     /// Runs `work` so that enforced calendars do not apply to the executions that it opens.
-    fn overriding(&mut self, reason: Option<&Arc<str>>, work: &dyn Fn(&mut Self) -> Outcome) -> Outcome {
+    fn overriding(
+        &mut self,
+        reason: Option<&Arc<str>>,
+        work: &dyn Fn(&mut Self) -> StartResult,
+    ) -> StartResult {
         check_limit("bytes of a reason", reason.map_or(0, |reason| reason.len()), REASON_BYTES_MAX)?;
         self.override_reason = reason.cloned();
         let outcome = work(self);
@@ -222,7 +238,7 @@ impl ApplyContext<'_> {
         outcome
     }
 
-    fn override_open(&mut self, execution: ExecutionId) -> Outcome {
+    fn override_open(&mut self, execution: ExecutionId) -> StartResult {
         let open = self.replica.executions.get(&execution).filter(|open| open.tenant == self.tenant);
         let open = open.ok_or(Rejection::NoSuchExecution)?;
         let status = open.status();
@@ -241,7 +257,7 @@ impl ApplyContext<'_> {
     }
 }
 
-fn start_of(job: &NewJob, way: Way, task: &Task, occurrence: Occurrence, at: Timestamp) -> Start {
+fn start_of(job: &NewJob, way: StartSource, task: &Task, occurrence: Occurrence, at: Timestamp) -> Start {
     let mut start = Start::new(way, task, occurrence, at);
     if let (Some(instant), Occurrence::Manual(backfill)) = (job.scheduled_at.map(|it| it.min(at)), occurrence)
     {
@@ -250,7 +266,7 @@ fn start_of(job: &NewJob, way: Way, task: &Task, occurrence: Occurrence, at: Tim
     }
     if let Some(original) = job.replaces {
         // It is the occurrence, moved to the present. It waits for its turn, because a skip would use the occurrence up.
-        start = Start::new(Way::CatchUp, task, Occurrence::Moved(original), at);
+        start = Start::new(StartSource::CatchUp, task, Occurrence::Moved(original), at);
         start.next_after_run = task.next.filter(|_| !is_last_run(task));
     }
     job.role.store(&mut start.binding);

@@ -1,5 +1,5 @@
-//! The one place that decides whether an execution of a task opens. Each [way](Way) builds a [`Start`], and the
-//! [table](Way::effect) says what each rule does to it.
+//! The one place that decides whether an execution of a task opens. Each [way](StartSource) builds a [`Start`], and the
+//! [table](StartSource::effect) says what each rule does to it.
 //!
 //! Invariant: a start that is not refused becomes an execution, is recorded as skipped, or stays pending.
 //!
@@ -19,16 +19,16 @@ use std::sync::Arc;
 pub(super) use self::holds::Holds;
 pub(super) use self::keys::JobKeys;
 use self::obstacles::Obstacle;
-use super::Replica;
+use super::ClusterState;
 use super::apply::ApplyContext;
 use crate::capability::Capability;
 use crate::event::{Event, ReleaseCause, SkipReason};
-use crate::execution::binding::{Binding, StartOptions};
+use crate::execution::binding::{ExecutionInputs, StartOptions};
 use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::Record;
 use crate::response::Rejection;
-use crate::start::{Effect, StartEvent, Way};
+use crate::start::{Effect, StartEvent, StartSource};
 use crate::task::state::Task;
 use crate::timestamp::Timestamp;
 
@@ -40,12 +40,12 @@ thread_local! {
 
 /// A request to open an execution.
 pub(super) struct Start {
-    way: Way,
+    way: StartSource,
     occurrence: Occurrence,
     execution: ExecutionId,
     scheduled_at: Timestamp,
     /// Its values and options, and the requesters that its cause does not imply.
-    binding: Option<Arc<Binding>>,
+    binding: Option<Arc<ExecutionInputs>>,
     /// The task's next instant if it opens. A run counts against `max_runs`, and a skip does not.
     next_after_run: Option<Timestamp>,
     next_after_skip: Option<Timestamp>,
@@ -71,7 +71,12 @@ impl Decision {
 }
 
 impl Start {
-    pub(super) fn new(way: Way, task: &Task, occurrence: Occurrence, scheduled_at: Timestamp) -> Self {
+    pub(super) fn new(
+        way: StartSource,
+        task: &Task,
+        occurrence: Occurrence,
+        scheduled_at: Timestamp,
+    ) -> Self {
         Self {
             way,
             occurrence,
@@ -83,7 +88,7 @@ impl Start {
         }
     }
 
-    pub(super) fn binding_mut(&mut self) -> &mut Binding {
+    pub(super) fn binding_mut(&mut self) -> &mut ExecutionInputs {
         Arc::make_mut(self.binding.get_or_insert_default())
     }
 
@@ -139,7 +144,7 @@ impl ApplyContext<'_> {
     }
 
     /// Rejects a request for so many executions, before any of them is recorded.
-    pub(super) fn check_start(&self, task: &Task, way: Way, count: usize) -> Result<(), Rejection> {
+    pub(super) fn check_start(&self, task: &Task, way: StartSource, count: usize) -> Result<(), Rejection> {
         match self.replica.obstacle(task, way, count, self.override_reason.is_some()) {
             Some((_, obstacle)) => Err(obstacle.rejection(task, self.at)),
             None => Ok(()),
@@ -167,14 +172,14 @@ impl ApplyContext<'_> {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Whether the table applies. Older formats keep the decisions in [`legacy`].
     pub(super) fn has_start_rules(&self) -> bool {
         self.supports(Capability::StartRules)
     }
 
     /// Why the starts of a way that defers them stay pending now.
-    pub(super) fn deferral(&self, task: &Task, way: Way) -> Option<&'static str> {
+    pub(super) fn deferral(&self, task: &Task, way: StartSource) -> Option<&'static str> {
         self.obstacle(task, way, 1, false).map(|(_, obstacle)| Obstacle::explanation(&obstacle))
     }
 

@@ -7,10 +7,10 @@ use crate::codec::Since;
 use crate::event::SkipReason;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
 use crate::memory::MemoryPressure;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::memory_limits::OVERDRAWN_OPEN_MAX;
 use crate::response::Rejection;
-use crate::start::{Effect, Rule, StartRejection, Way};
+use crate::start::{Effect, Rule, StartRejection, StartSource};
 use crate::task::rules::Timing;
 use crate::task::state::{Phase, Task};
 use crate::timestamp::Timestamp;
@@ -67,12 +67,12 @@ impl Obstacle {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The first rule that keeps `count` executions from opening, and its effect.
     pub(super) fn obstacle(
         &self,
         task: &Task,
-        way: Way,
+        way: StartSource,
         count: usize,
         overrides: bool,
     ) -> Option<(Effect, Obstacle)> {
@@ -111,28 +111,32 @@ impl Replica {
     }
 
     /// One-off tasks, events and timers were accepted earlier, so they may exceed the limit.
-    fn memory_obstacle(&self, task: &Task, way: Way) -> Option<Obstacle> {
+    fn memory_obstacle(&self, task: &Task, way: StartSource) -> Option<Obstacle> {
         let pressure = self.full_account(Some(task.tenant))?;
         let applies = match way {
-            Way::Schedule => !matches!(task.rules.timing, Timing::Once { .. }),
-            Way::Event => self.is_overdrawn(task.tenant),
-            Way::Timer => self.is_overdrawn(task.tenant) && self.open_count(task) >= OVERDRAWN_OPEN_MAX,
+            StartSource::Schedule => !matches!(task.rules.timing, Timing::Once { .. }),
+            StartSource::Event => self.is_overdrawn(task.tenant),
+            StartSource::Timer => {
+                self.is_overdrawn(task.tenant) && self.open_count(task) >= OVERDRAWN_OPEN_MAX
+            }
             _ => true,
         };
         applies.then_some(Obstacle::Memory(pressure))
     }
 
     /// A way whose work would be lost may fill the backlog of any task. The others only fill it with jobs.
-    fn backlog_obstacle(&self, task: &Task, way: Way, count: usize) -> Option<Obstacle> {
+    fn backlog_obstacle(&self, task: &Task, way: StartSource, count: usize) -> Option<Obstacle> {
         let (listed, listed_max) = match way {
-            Way::Timer => (self.timers.open_count(task), crate::timer::OPEN_PER_TASK_MAX),
+            StartSource::Timer => (self.timers.open_count(task), crate::timer::OPEN_PER_TASK_MAX),
             _ => (task.activity.open.len(), OPEN_EXECUTIONS_PER_TASK_MAX),
         };
         let has_room = listed + count <= listed_max;
         let uses_backlog = match way {
-            Way::Schedule => false,
-            Way::Manual | Way::Bulk => task.takes_jobs(),
-            Way::Timer => !has_room && !task.rules.is_workflow() && self.supports(Capability::Backlogs),
+            StartSource::Schedule => false,
+            StartSource::Manual | StartSource::Bulk => task.takes_jobs(),
+            StartSource::Timer => {
+                !has_room && !task.rules.is_workflow() && self.supports(Capability::Backlogs)
+            }
             _ => true,
         };
 

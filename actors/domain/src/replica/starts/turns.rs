@@ -13,12 +13,12 @@ use crate::execution::state::{CancelCause, Execution, Occurrence, Stage, Status}
 use crate::identifier::ExecutionId;
 use crate::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::replica::backlog::LISTED_JOBS_MAX;
 use crate::replica::budget::VISIT_COST;
 use crate::replica::timers::TaskKey;
-use crate::start::{Effect, Rule, StartEvent, Way};
+use crate::start::{Effect, Rule, StartEvent, StartSource};
 use crate::task::decide::overlapping;
 use crate::task::definition::Overlap;
 use crate::task::state::Task;
@@ -31,8 +31,8 @@ impl ApplyContext<'_> {
             Ok(must_wait) => must_wait,
             Err(_)
                 if Bug::UnrecordedSkip.is_planted()
-                    && start.way != Way::Schedule
-                    && start.way != Way::Chain =>
+                    && start.way != StartSource::Schedule
+                    && start.way != StartSource::Chain =>
             {
                 return Decision::Wait;
             }
@@ -41,12 +41,12 @@ impl ApplyContext<'_> {
 
         let listed = task.activity.open.len();
         let is_backlog = match start.way {
-            Way::Schedule | Way::Backfill | Way::CatchUp => false,
-            Way::Timer => self.replica.timers.open_count(task) >= crate::timer::OPEN_PER_TASK_MAX,
+            StartSource::Schedule | StartSource::Backfill | StartSource::CatchUp => false,
+            StartSource::Timer => self.replica.timers.open_count(task) >= crate::timer::OPEN_PER_TASK_MAX,
             _ if task.takes_jobs() => listed >= LISTED_JOBS_MAX,
             _ if listed < OPEN_EXECUTIONS_PER_TASK_MAX => false,
             // The listed runs may wait for its caller.
-            Way::Call if task.rules.overlap == Overlap::Allow => true,
+            StartSource::Call if task.rules.overlap == Overlap::Allow => true,
             // It leaves the backlog when one of the others ends, so there must be one that takes turns.
             _ => {
                 is_held |= events.is_empty() && self.rivals(task).next().is_some();
@@ -95,7 +95,7 @@ impl ApplyContext<'_> {
         let will_park = self.replica.hold_on_task(task, overrides).is_some();
         let is_exempt = |other: &&Execution| {
             matches!(other.occurrence, Occurrence::Backfill { .. })
-                || start.way == Way::Chain && chains.is_backfill_step(other.occurrence)
+                || start.way == StartSource::Chain && chains.is_backfill_step(other.occurrence)
                 || overrides && self.replica.is_frozen(task, other)
                 || will_park && other.has_begun()
         };
@@ -266,7 +266,7 @@ impl ApplyContext<'_> {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Whether a held execution is released in its task's order. Otherwise only its key or its delay holds it.
     pub(super) fn waits_for_turn(&self, open: &Execution, task: &Task) -> bool {
         open.is_in_line()

@@ -7,7 +7,7 @@ use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::event::{Event, GiveUpCause, SkipReason};
-use crate::execution::binding::Binding;
+use crate::execution::binding::ExecutionInputs;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::{CommandId, ExecutionId};
@@ -18,7 +18,7 @@ use crate::replica::backfills::Backfill;
 use crate::replica::backlog::LISTED_JOBS_MAX;
 use crate::replica::by_date::PendingRerun;
 use crate::replica::chains::ended_without_worker;
-use crate::start::{StartEvent, Way};
+use crate::start::{StartEvent, StartSource};
 use crate::task::decide::{self as task_rules, OpenExecutions};
 use crate::task::definition::Overlap;
 use crate::task::state::{Phase, Task};
@@ -43,7 +43,7 @@ impl ApplyContext<'_> {
         else {
             return events;
         };
-        let way = Way::Schedule;
+        let way = StartSource::Schedule;
         let start = Start {
             way,
             occurrence,
@@ -77,7 +77,7 @@ impl ApplyContext<'_> {
         }
 
         let Some((matched, error)) = self.match_filters(task, name, at, payload) else { return Vec::new() };
-        let mut start = Start::new(Way::Event, task, Occurrence::Event(event), at);
+        let mut start = Start::new(StartSource::Event, task, Occurrence::Event(event), at);
         if let Some(definition) = task.definition_for_values() {
             self.charge(task.definition.size());
             if let Some(values) = definition.values_of_event(matched) {
@@ -90,7 +90,7 @@ impl ApplyContext<'_> {
 
         // An execution that fails at once takes no turn, so `overlap` neither skips it nor lets it replace another.
         match error {
-            Some(error) if self.replica.obstacle(task, Way::Event, 1, false).is_none() => {
+            Some(error) if self.replica.obstacle(task, StartSource::Event, 1, false).is_none() => {
                 let failed = Event::TaskFailed {
                     task: task.id,
                     execution: start.execution,
@@ -159,7 +159,7 @@ impl ApplyContext<'_> {
         let scheduled_at =
             origin.map(|origin| origin.scheduled_at).or(of_date).map_or(self.at, |at| at.min(self.at));
 
-        let start = Start::new(Way::Chain, task, occurrence, scheduled_at);
+        let start = Start::new(StartSource::Chain, task, occurrence, scheduled_at);
         let is_closed = origin.is_some_and(|origin| origin.counts_for_date() && !origin.role.is_again)
             && self.replica.is_step_closed(task, scheduled_at);
         match unmet {
@@ -179,7 +179,7 @@ impl ApplyContext<'_> {
     pub(in crate::replica) fn decide_backfilled(
         &self,
         task: &Task,
-        way: Way,
+        way: StartSource,
         backfill: CommandId,
         instant: Timestamp,
     ) -> Vec<Event> {
@@ -193,7 +193,7 @@ impl ApplyContext<'_> {
             start.binding_mut().parameters = Some(values);
         }
         running.map(Backfill::next_role).unwrap_or_default().store(&mut start.binding);
-        if way == Way::CatchUp {
+        if way == StartSource::CatchUp {
             start.binding_mut().options.change(|options| options.is_catch_up = true);
         }
         if task.definition.may_use(Capability::Scripts)
@@ -208,7 +208,7 @@ impl ApplyContext<'_> {
     pub(in crate::replica) fn decide_rerun(&self, task: &Task, rerun: &PendingRerun) -> Vec<Event> {
         let instant = rerun.scheduled_at.min(self.at);
         let occurrence = Occurrence::Backfill { backfill: rerun.command, instant };
-        let mut start = Start::new(Way::CatchUp, task, occurrence, instant);
+        let mut start = Start::new(StartSource::CatchUp, task, occurrence, instant);
         rerun.role.store(&mut start.binding);
 
         let binding = start.binding_mut();
@@ -239,7 +239,7 @@ impl ApplyContext<'_> {
         {
             return Err("the owner of the calling task is disabled".into());
         }
-        match self.replica.obstacle(task, Way::Call, 1, false) {
+        match self.replica.obstacle(task, StartSource::Call, 1, false) {
             Some((_, obstacle)) => Err(format!("the called task cannot start: {}", obstacle.explanation())),
             None => Ok(()),
         }
@@ -251,7 +251,7 @@ impl ApplyContext<'_> {
         whole: &Execution,
         step: ExecutionId,
         task: &Task,
-        mut binding: Binding,
+        mut binding: ExecutionInputs,
     ) -> Decision {
         if !self.replica.has_start_rules() {
             return Decision::Open(vec![self.legacy_call(whole, step, task, binding)]);
@@ -259,8 +259,12 @@ impl ApplyContext<'_> {
 
         binding.requesters.extend(self.replica.author_as_requester(whole, task));
         binding.options.change(|options| options.headers.clone_from(&whole.options().headers));
-        let start =
-            Start::new(Way::Call, task, Occurrence::Called { step, since: Since }, self.time_of_call(whole));
+        let start = Start::new(
+            StartSource::Call,
+            task,
+            Occurrence::Called { step, since: Since },
+            self.time_of_call(whole),
+        );
         self.place(task, Start { binding: Some(Arc::new(binding)), ..start })
     }
 
@@ -275,7 +279,7 @@ impl ApplyContext<'_> {
         &self,
         task: &Task,
         reopening: &Reopening,
-    ) -> Option<Arc<Binding>> {
+    ) -> Option<Arc<ExecutionInputs>> {
         let mut binding = reopening.binding.clone();
         let is_requested = matches!(
             reopening.occurrence,

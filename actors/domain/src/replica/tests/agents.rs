@@ -99,7 +99,7 @@ impl World {
 
     /// The hosts that run an attempt, after checking that a fold gives the same state.
     pub(super) fn busy_hosts(&self) -> String {
-        let mut folded = Replica::default();
+        let mut folded = ClusterState::default();
         self.records.iter().for_each(|record| folded.evolve(record));
         assert_eq!(folded.state_hash(), self.replica.state_hash());
         assert!(!self.replica.left_over());

@@ -185,7 +185,7 @@ fn a_disabled_user_loses_their_earlier_secrets_and_suspends_only_keys_whose_curr
     disable(&mut world, "bob", &[]).unwrap();
     assert_eq!(suspended(&world), ["a", "b", "c", "other"]);
 
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     world.records.iter().for_each(|record| folded.evolve(record));
     assert_eq!(folded.state_hash(), world.replica.state_hash());
     assert_eq!(restored(&world.replica).security(), world.replica.security());

@@ -55,7 +55,7 @@ fn a_polled_queue_joins_the_wait_list_of_a_pool() {
     assert_eq!(leased.len(), 1);
     complete(&mut world, leased[0], AttemptOutcome::Succeeded(None)).expect("accepted");
     assert!(!free(&mut world), "the last node execution held the pool");
-    let folded = world.records.iter().fold(Replica::default(), |mut replica, record| {
+    let folded = world.records.iter().fold(ClusterState::default(), |mut replica, record| {
         replica.evolve(record);
         replica
     });

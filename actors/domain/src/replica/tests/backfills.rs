@@ -111,7 +111,7 @@ fn a_backfill_continues_from_a_snapshot() {
     backfill(&mut world, task, 3, 1).expect("begins");
     let mut bytes = Vec::new();
     world.replica.freeze().write_to(&mut bytes).expect("memory");
-    world.replica = Replica::restore(&mut bytes.as_slice()).expect("readable");
+    world.replica = ClusterState::restore(&mut bytes.as_slice()).expect("readable");
     let first = world.only_open();
     world.report(first.id, AttemptOutcome::Succeeded(None)).expect("accepted");
     assert_eq!(scheduled(&world), [1_000, 2_000]);

@@ -110,7 +110,7 @@ impl World {
         }
         assert!(!self.replica.left_over());
 
-        let mut folded = Replica::default();
+        let mut folded = ClusterState::default();
         self.records.iter().for_each(|record| folded.evolve(record));
         assert_eq!(folded.state_hash(), self.replica.state_hash());
     }

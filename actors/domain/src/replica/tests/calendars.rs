@@ -148,7 +148,7 @@ fn calendars_and_their_usage_survive_a_snapshot() {
     let (mut world, _, _) = world(MisfirePolicy::RunLatest);
     let mut bytes = Vec::new();
     world.replica.freeze().write_to(&mut bytes).expect("memory");
-    let restored = Replica::restore(&mut bytes.as_slice()).expect("readable");
+    let restored = ClusterState::restore(&mut bytes.as_slice()).expect("readable");
     assert_eq!(restored.state_hash(), world.replica.state_hash());
     assert_eq!(restored.calendars().users(world.tenant(), "holidays"), 1);
     world.replica = restored;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::change::{ChangeEvent, SavedTask};
 use crate::codec::Since;
-use crate::command::{Change, TaskChange, TaskChanges};
+use crate::command::{OccurrenceOverride, TaskChange, TaskChanges};
 use crate::replica::backfills::CatchUps;
 use crate::start::{BackfillValues, NewJob, StartRequest};
 use crate::task::state::PauseTerms;
@@ -110,7 +110,7 @@ fn a_restored_task_does_not_repeat_an_occurrence_that_ran_early() {
     let mut world = World::new();
     let task = world.create(1, &definition(), Some(1_005_000));
     let at = Timestamp(1_005_000);
-    let change = Change::Move { to: Timestamp(1_001_000) };
+    let change = OccurrenceOverride::Move { to: Timestamp(1_001_000) };
     world.client(Request::ChangeOccurrence { task, at, change }).expect("moved");
     world.now = 1_001_000;
     world.scheduler(Request::FireMoved(vec![(world.task(task).slot, at)])).expect("fired");

@@ -111,7 +111,7 @@ fn play(world: &mut World, one: &Move) {
         Move::Restore => {
             let mut bytes = Vec::new();
             world.replica.freeze().write_to(&mut bytes).expect("memory");
-            let restored = Replica::restore(&mut bytes.as_slice()).expect("readable");
+            let restored = ClusterState::restore(&mut bytes.as_slice()).expect("readable");
             assert_eq!(restored.state_hash(), world.replica.state_hash());
             world.replica = restored;
         }

@@ -77,7 +77,7 @@ impl World {
     pub(super) fn is_over(&self) {
         assert!(self.open().is_empty(), "nothing is open");
         assert!(self.replica.chains().is_idle(), "nothing of a run is left: {:?}", self.replica.chains());
-        let mut folded = Replica::default();
+        let mut folded = ClusterState::default();
         self.records.iter().for_each(|record| folded.evolve(record));
         assert_eq!(folded.state_hash(), self.replica.state_hash(), "the records give the same state");
     }
@@ -296,7 +296,7 @@ fn a_run_continues_from_a_snapshot() {
     world.succeed(run, 2);
     let mut bytes = Vec::new();
     world.replica.freeze().write_to(&mut bytes).expect("memory");
-    let restored = Replica::restore(&mut bytes.as_slice()).expect("readable");
+    let restored = ClusterState::restore(&mut bytes.as_slice()).expect("readable");
     assert_eq!(restored.state_hash(), world.replica.state_hash());
     world.replica = restored;
     world.succeed(run, 3);

@@ -38,7 +38,7 @@ fn request(seen: u64, changes: Vec<TaskChange>) -> Request {
 fn change(world: &mut World, changes: Vec<TaskChange>) -> Result<Accepted, Rejection> {
     let request = request(world.replica.revisions(), changes);
     let outcome = world.client(request);
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     world.records.iter().for_each(|record| folded.evolve(record));
     assert_eq!(folded.state_hash(), world.replica.state_hash());
     outcome

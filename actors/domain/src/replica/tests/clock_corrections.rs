@@ -166,7 +166,7 @@ fn a_command_stamped_by_the_wrong_clock_is_applied_at_the_corrected_time() {
     let update = Request::UpdateTask {
         task,
         expected_version: None,
-        rules: Box::new(Rules::of(&definition())),
+        rules: Box::new(SchedulingRules::of(&definition())),
         definition: Sealed::definition(&definition()),
         next: Some(Timestamp(world.now + 1_000)),
     };

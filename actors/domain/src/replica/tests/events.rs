@@ -57,7 +57,7 @@ fn continue_all(world: &mut World) {
 fn through_a_snapshot(world: &mut World) {
     let mut bytes = Vec::new();
     world.replica.freeze().write_to(&mut bytes).expect("memory");
-    let restored = Replica::restore(&mut bytes.as_slice()).expect("readable");
+    let restored = ClusterState::restore(&mut bytes.as_slice()).expect("readable");
     assert_eq!(restored.state_hash(), world.replica.state_hash());
     world.replica = restored;
 }
@@ -88,7 +88,7 @@ fn an_event_starts_a_task_only_if_its_expression_is_true() {
     let (event, ..) = publish(&mut world, r#"{"ref":"v1"}"#);
     assert_eq!(fired(&world, event), [1, 3, 4, 5]);
     assert_eq!(Vec::from_iter(world.open().iter().map(|open| open.task.0).collect::<BTreeSet<_>>()), [1, 5]);
-    assert_eq!(crate::codec::encode(&crate::task::rules::Rules::of(&definitions[0]))[0], 24);
+    assert_eq!(crate::codec::encode(&crate::task::rules::SchedulingRules::of(&definitions[0]))[0], 24);
 }
 
 /// Publishes an event, and returns why it did not start the tasks that it reached.

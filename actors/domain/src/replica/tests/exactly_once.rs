@@ -47,7 +47,7 @@ fn a_fire_computed_under_an_older_definition_changes_nothing() {
     let update = Request::UpdateTask {
         task,
         expected_version: Some(1),
-        rules: Box::new(Rules::of(&definition())),
+        rules: Box::new(SchedulingRules::of(&definition())),
         definition: Sealed::definition(&definition()),
         next: Some(Timestamp(1_000_100)),
     };
@@ -65,7 +65,7 @@ fn a_change_of_definition_first_fires_what_was_overdue() {
     let update = || Request::UpdateTask {
         task,
         expected_version: None,
-        rules: Box::new(Rules::of(&definition())),
+        rules: Box::new(SchedulingRules::of(&definition())),
         definition: Sealed::definition(&definition()),
         next: Some(Timestamp(1_500_000)),
     };
@@ -164,7 +164,7 @@ fn instants_in_a_pause_are_recorded_before_the_definition_changes() {
     let update = || Request::UpdateTask {
         task,
         expected_version: None,
-        rules: Box::new(Rules::of(&definition())),
+        rules: Box::new(SchedulingRules::of(&definition())),
         definition: Sealed::definition(&definition()),
         next: Some(Timestamp(1_004_000)),
     };
@@ -185,7 +185,7 @@ fn a_change_that_was_overtaken_by_its_first_fire_does_not_end_the_series() {
     let update = |next| Request::UpdateTask {
         task,
         expected_version: None,
-        rules: Box::new(Rules::of(&definition())),
+        rules: Box::new(SchedulingRules::of(&definition())),
         definition: Sealed::definition(&definition()),
         next: Some(Timestamp(next)),
     };

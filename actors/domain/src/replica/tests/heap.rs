@@ -155,7 +155,7 @@ fn measure(world: &mut World, case: Case, overhead: &mut isize) -> Measurement {
     world.records = Vec::new();
     let applied = held_bytes();
 
-    let copy = Replica::restore(&mut tenants::snapshot(&world.replica).as_slice()).expect("sound");
+    let copy = ClusterState::restore(&mut tenants::snapshot(&world.replica).as_slice()).expect("sound");
     let restored = held_bytes() - applied;
     let collections = world.replica.collections();
     assert_eq!(copy.collections(), collections, "{} after a restart", case.name);

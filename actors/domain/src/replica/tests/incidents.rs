@@ -15,8 +15,8 @@ use std::fmt::Write as _;
 use super::*;
 use crate::codec::{self, Since};
 use crate::incident::{
-    Change, Destination, Detail, Envelope, IncidentRequest, Kind, Log, Outbox, Outcome, Phase, Policy,
-    Selection, Signal, Subject, Tracker,
+    Destination, Detail, Envelope, IncidentKind, IncidentRequest, Log, MessageEntry, MessageOutcome, Outbox,
+    Phase, Policy, Selection, Signal, Subject, Tracker,
 };
 use crate::limits::{MESSAGE_GATHER_PERIOD, SIGNALS_PER_COMMAND_MAX};
 use crate::notification::NotificationRequest;
@@ -53,11 +53,11 @@ fn policy(destinations: &[&str]) -> Policy {
 }
 
 fn subject(task: u128) -> Subject {
-    Subject::of_task(TaskId(task), Kind::Failure)
+    Subject::of_task(TaskId(task), IncidentKind::Failure)
 }
 
-fn refusal() -> Outcome {
-    Outcome::Abandoned("status 410".into())
+fn refusal() -> MessageOutcome {
+    MessageOutcome::Abandoned("status 410".into())
 }
 
 /// A replica with one notification.
@@ -207,7 +207,7 @@ impl Fixture {
         self.world.now = self.now().plus(span).0;
     }
 
-    fn changes_of(&self, message: &Envelope) -> Vec<Change> {
+    fn changes_of(&self, message: &Envelope) -> Vec<MessageEntry> {
         let change = |number| self.tracker().change(number).expect("a queued change is stored").clone();
         message.items.iter().map(|item| change(item.change)).collect()
     }
@@ -223,13 +223,13 @@ impl Fixture {
         text
     }
 
-    fn report(&mut self, destination: &str, message: u64, outcome: Outcome) {
+    fn report(&mut self, destination: &str, message: u64, outcome: MessageOutcome) {
         let destination = destination.into();
         self.submit(IncidentRequest::Report { destination, message: Some(message), outcome });
     }
 
     /// Waits until the queued changes are gathered, and ends every message of a destination with `outcome`.
-    fn drain(&mut self, destination: &str, outcome: &Outcome) -> Vec<String> {
+    fn drain(&mut self, destination: &str, outcome: &MessageOutcome) -> Vec<String> {
         self.wait(MESSAGE_GATHER_PERIOD);
         let mut messages = Vec::new();
         while let Some(message) = self.outbox(destination).next_message().cloned() {
@@ -241,7 +241,7 @@ impl Fixture {
     }
 
     fn deliver(&mut self, destination: &str) -> Vec<String> {
-        self.drain(destination, &Outcome::Accepted)
+        self.drain(destination, &MessageOutcome::Accepted)
     }
 
     fn refuse(&mut self, destination: &str) -> Vec<String> {
@@ -252,7 +252,7 @@ impl Fixture {
     #[track_caller]
     fn assert_reproducible(&self) {
         let replica = &self.world.replica;
-        let mut folded = Replica::default();
+        let mut folded = ClusterState::default();
         self.world.records.iter().for_each(|record| folded.evolve(record));
         for copy in [folded, restored(replica)] {
             assert_eq!(copy.notifications(), replica.notifications());

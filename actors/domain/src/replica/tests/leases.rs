@@ -324,7 +324,7 @@ fn overtaking_counts_reset_when_a_queue_empties() {
         assert_eq!(run_and_serve(&mut world, high), high);
     }
     assert_eq!(run_and_serve(&mut world, high), low);
-    let folded = world.records.iter().fold(Replica::default(), |mut replica, record| {
+    let folded = world.records.iter().fold(ClusterState::default(), |mut replica, record| {
         replica.evolve(record);
         replica
     });

@@ -81,7 +81,7 @@ mod workflows;
 use std::cell::Cell;
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use crate::codec::{LAST_RELEASED, VERSION};
 use crate::command::{
     AttemptOutcome, AttemptResult, Client, Command, Due, NewTask, Origin, Programs, Report, Request,
@@ -97,7 +97,7 @@ use crate::response::{Accepted, CommandResponse, Rejection};
 use crate::task::action::{Action, Operation};
 use crate::task::definition::{Definition, Delivery, Misfire, Overlap, Retry};
 use crate::task::plan::{self, Delay, Timetable};
-use crate::task::rules::{Rules, Timing};
+use crate::task::rules::{SchedulingRules, Timing};
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::task::trigger::Trigger;
@@ -105,7 +105,7 @@ use crate::timestamp::{Span, Timestamp};
 
 /// A replica with its log so far: the only test code that touches the signature of `apply`.
 pub(super) struct World {
-    pub(super) replica: Replica,
+    pub(super) replica: ClusterState,
     pub(super) records: Vec<Record>,
     pub(super) now: i64,
     index: u64,
@@ -139,7 +139,7 @@ impl World {
 
     pub(super) fn at(format: u8) -> Self {
         let mut world = Self {
-            replica: Replica::default(),
+            replica: ClusterState::default(),
             records: Vec::new(),
             now: 1_000_000,
             index: 0,
@@ -358,7 +358,7 @@ pub(super) fn new_task(id: u128, definition: &Definition, next: Option<i64>) -> 
         definition.name = format!("{} {id}", definition.name.unscoped()).into();
     }
     let definition = &definition;
-    let rules = Box::new(Rules::of(definition));
+    let rules = Box::new(SchedulingRules::of(definition));
     let next = next.or(matches!(rules.timing, Timing::Recurring | Timing::Once { .. }).then_some(i64::MAX));
     NewTask {
         task: TaskId(id),
@@ -379,10 +379,10 @@ pub(super) fn status_of_last(world: &World, task: TaskId) -> Option<Status> {
 }
 
 /// The state after a snapshot round trip.
-pub(super) fn restored(replica: &Replica) -> Replica {
+pub(super) fn restored(replica: &ClusterState) -> ClusterState {
     let is_newest = replica.format() == crate::codec::VERSION;
     let bytes = if is_newest { snapshots::in_parts(replica, 64) } else { tenants::snapshot(replica) };
-    let restored = Replica::restore(&mut bytes.as_slice()).expect("sound");
+    let restored = ClusterState::restore(&mut bytes.as_slice()).expect("sound");
     for tenant in (0..).map(TenantId).take(replica.tenants().len()).map(Some).chain([None]) {
         assert_eq!(restored.memory_usage(tenant), replica.memory_usage(tenant), "the account of {tenant:?}");
     }

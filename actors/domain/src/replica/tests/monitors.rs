@@ -3,7 +3,7 @@
 use super::*;
 use crate::capability::Capability;
 use crate::codec::Since;
-use crate::command::Change;
+use crate::command::OccurrenceOverride;
 use crate::deadline::Deadline;
 use crate::monitor::MonitorState::{self, Down, Late, New, Paused, Up};
 use crate::monitor::{MonitorRequest, Ping, PingOutcome, QUEUE};
@@ -172,7 +172,7 @@ fn a_reported_failure_is_down_at_once_and_is_not_retried() {
     let mut watched = Watched::new(hourly());
     watched.definition.retry = Retry::DEFAULT;
     let (rules, definition) =
-        (Box::new(Rules::of(&watched.definition)), Sealed::definition(&watched.definition));
+        (Box::new(SchedulingRules::of(&watched.definition)), Sealed::definition(&watched.definition));
     let next = Some(Timestamp(HOUR));
     watched
         .world
@@ -204,7 +204,8 @@ fn a_paused_monitor_accepts_pings_and_expects_none() {
 fn a_skipped_occurrence_needs_no_ping() {
     for trigger in [hourly(), on_the_hour()] {
         let mut watched = Watched::new(trigger);
-        let skip = Request::ChangeOccurrence { task: JOB, at: Timestamp(HOUR), change: Change::Skip };
+        let skip =
+            Request::ChangeOccurrence { task: JOB, at: Timestamp(HOUR), change: OccurrenceOverride::Skip };
         watched.world.client(skip).expect("skipped");
         assert_eq!([2 * HOUR - 1, 2 * HOUR + 30 * MINUTE].map(|at| watched.state_at(at)), [New, Down]);
     }
@@ -226,7 +227,7 @@ fn a_run_ends_at_once_when_its_task_is_deleted() {
     watched.ping_at(20 * MINUTE, START);
     watched.world.client(Request::DeleteTask { task: JOB, expected_version: None }).expect("deleted");
     assert!(watched.world.open().is_empty());
-    assert_eq!(watched.world.replica.monitors(), Replica::default().monitors());
+    assert_eq!(watched.world.replica.monitors(), ClusterState::default().monitors());
 }
 
 #[test]
@@ -254,7 +255,7 @@ fn a_snapshot_and_a_replay_reproduce_the_monitors() {
     watched.adopt(Capability::Monitors.since());
     watched.ping_at(3 * HOUR, START);
     let replica = &watched.world.replica;
-    let mut replayed = Replica::default();
+    let mut replayed = ClusterState::default();
     watched.world.records.iter().for_each(|record| replayed.evolve(record));
     assert_eq!(restored(replica).monitors(), replica.monitors());
     assert_eq!(replayed.state_hash(), replica.state_hash());

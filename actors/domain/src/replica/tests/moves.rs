@@ -117,7 +117,7 @@ pub(super) fn kind(kind: u8) -> Definition {
 
 /// The first instant of a task that has instants.
 pub(super) fn first(definition: &Definition, at: i64) -> Option<i64> {
-    Rules::of(definition).listens.is_none().then_some(at)
+    SchedulingRules::of(definition).listens.is_none().then_some(at)
 }
 
 pub(super) fn gate(which: u8) -> ConcurrencyLimit {

@@ -101,7 +101,7 @@ fn tasks_that_shared_a_name_before_the_rule_are_restored_and_edited() {
     world.adopt(VERSION);
     let mut snapshot = Vec::new();
     world.replica.freeze().write_to(&mut snapshot).expect("written");
-    world.replica = Replica::restore(&mut &snapshot[..]).expect("restored");
+    world.replica = ClusterState::restore(&mut &snapshot[..]).expect("restored");
 
     assert_eq!(change(&mut world, vec![renaming(1, "a"), renaming(2, "a")]), Ok(()));
     assert_eq!(rename(&mut world, 2, "a"), Ok(()));

@@ -76,12 +76,12 @@ fn an_incident_stays_acknowledged_until_it_is_resolved() {
 fn notifications_are_part_of_the_state() {
     let (mut world, before) = world();
     settle(&mut world, before + 1, Delivery::Nothing);
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     world.records.iter().for_each(|record| folded.evolve(record));
     assert_eq!(folded.state_hash(), world.replica.state_hash());
     let mut bytes = Vec::new();
     world.replica.freeze().write_to(&mut bytes).expect("memory");
-    let restored = Replica::restore(&mut bytes.as_slice()).expect("readable");
+    let restored = ClusterState::restore(&mut bytes.as_slice()).expect("readable");
     assert_eq!(restored.state_hash(), world.replica.state_hash());
     assert_eq!(restored.notifications(), world.replica.notifications());
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::codec::Since;
-use crate::command::{Change, Reopening, SkippedRange, SkippedRangeCause};
+use crate::command::{OccurrenceOverride, Reopening, SkippedRange, SkippedRangeCause};
 use crate::deadline::Deadline;
 use crate::execution::state::Occurrence;
 use crate::limits::WATCHES_PER_TASK_MAX;
@@ -73,7 +73,7 @@ fn check_at(world: &mut World, now: i64) -> Vec<(String, bool)> {
     for _ in 0..2 {
         world.scheduler(Request::CheckDeadlines { checks: checks.clone(), since: Since }).expect("accepted");
     }
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     world.records.iter().for_each(|record| folded.evolve(record));
     assert_eq!(folded.state_hash(), world.replica.state_hash());
     assert_eq!(folded.deadlines().next(), world.replica.deadlines().next());
@@ -187,7 +187,8 @@ fn a_missed_occurrence_is_overdue_unless_its_task_was_paused() {
 #[test]
 fn a_skip_is_overdue_unless_it_was_requested() {
     let mut world = world_with(1, &Definition { overlap: Overlap::Skip, ..bounded() });
-    let skip = Request::ChangeOccurrence { task: TASK, at: Timestamp(FIRST), change: Change::Skip };
+    let skip =
+        Request::ChangeOccurrence { task: TASK, at: Timestamp(FIRST), change: OccurrenceOverride::Skip };
     world.client(skip).expect("accepted");
     fire_at(&mut world, FIRST, FIRST + 1);
     assert_eq!((world.names(), world.replica.deadlines().next()), (vec!["TaskSkipped"], None));
@@ -199,7 +200,7 @@ fn a_skip_is_overdue_unless_it_was_requested() {
 
 #[test]
 fn deleting_the_task_or_its_deadline_ends_its_watches() {
-    let rules = Box::new(Rules::of(&definition()));
+    let rules = Box::new(SchedulingRules::of(&definition()));
     let definition = Sealed::definition(&definition());
     for request in [
         Request::DeleteTask { task: TASK, expected_version: None },

@@ -72,7 +72,7 @@ fn held_executions_are_released_when_overlap_becomes_allowed() {
     let update = |definition: &Definition| Request::UpdateTask {
         task,
         expected_version: None,
-        rules: Box::new(Rules::of(definition)),
+        rules: Box::new(SchedulingRules::of(definition)),
         definition: Sealed::definition(definition),
         next: Some(Timestamp(1_000_400)),
     };

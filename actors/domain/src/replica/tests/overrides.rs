@@ -2,7 +2,7 @@
 //! leaves the definition unchanged.
 
 use super::*;
-use crate::command::Change;
+use crate::command::OccurrenceOverride;
 use crate::event::SkipReason;
 use crate::execution::state::Occurrence;
 use crate::task::state::Phase;
@@ -14,7 +14,12 @@ fn every_second() -> Definition {
     }
 }
 
-fn change(world: &mut World, task: TaskId, at: i64, change: Change) -> Result<Accepted, Rejection> {
+fn change(
+    world: &mut World,
+    task: TaskId,
+    at: i64,
+    change: OccurrenceOverride,
+) -> Result<Accepted, Rejection> {
     world.client(Request::ChangeOccurrence { task, at: Timestamp(at), change })
 }
 
@@ -50,7 +55,7 @@ fn a_chunk_of_tasks_knows_its_first_instant() {
 #[test]
 fn a_skipped_occurrence_does_not_run_and_the_next_one_does() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_002_000, Change::Skip).expect("to come");
+    change(&mut world, task, 1_002_000, OccurrenceOverride::Skip).expect("to come");
     world.now = 1_003_000;
     assert_eq!(world.fire_due(task, &every_second()), (vec![1_001_000, 1_003_000], 1));
     let is_manual_skip =
@@ -63,7 +68,8 @@ fn a_skipped_occurrence_does_not_run_and_the_next_one_does() {
 #[test]
 fn a_postponed_occurrence_runs_once_at_its_new_time() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_001_000, Change::Move { to: Timestamp(1_002_500) }).expect("to come");
+    change(&mut world, task, 1_001_000, OccurrenceOverride::Move { to: Timestamp(1_002_500) })
+        .expect("to come");
     world.now = 1_002_000;
     assert_eq!(world.fire_due(task, &every_second()), (vec![1_002_000], 1));
     assert_eq!(fire_moved(&mut world, task, 1_001_000), (0, 0, 1), "too soon");
@@ -79,10 +85,11 @@ fn a_postponed_occurrence_runs_once_at_its_new_time() {
 #[test]
 fn an_occurrence_that_was_moved_earlier_does_not_run_again_at_its_instant() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_002_000, Change::Move { to: Timestamp(1_000_500) }).expect("to come");
+    change(&mut world, task, 1_002_000, OccurrenceOverride::Move { to: Timestamp(1_000_500) })
+        .expect("to come");
     world.now = 1_000_500;
     assert_eq!(fire_moved(&mut world, task, 1_002_000), (1, 0, 0));
-    let again = change(&mut world, task, 1_002_000, Change::Move { to: Timestamp(1_001_500) });
+    let again = change(&mut world, task, 1_002_000, OccurrenceOverride::Move { to: Timestamp(1_001_500) });
     assert_eq!(again, Err(Rejection::OccurrencePassed { at: Timestamp(1_002_000) }));
     world.now = 1_002_000;
     assert_eq!(world.fire_due(task, &every_second()), (vec![1_001_000], 1));
@@ -92,11 +99,11 @@ fn an_occurrence_that_was_moved_earlier_does_not_run_again_at_its_instant() {
 #[test]
 fn an_override_can_be_undone() {
     let (mut world, task) = world();
-    for first in [Change::Skip, Change::Move { to: Timestamp(1_009_000) }] {
+    for first in [OccurrenceOverride::Skip, OccurrenceOverride::Move { to: Timestamp(1_009_000) }] {
         change(&mut world, task, 1_001_000, first).expect("to come");
-        change(&mut world, task, 1_001_000, Change::Restore).expect("changed");
+        change(&mut world, task, 1_001_000, OccurrenceOverride::Restore).expect("changed");
     }
-    let unchanged = change(&mut world, task, 1_001_000, Change::Restore);
+    let unchanged = change(&mut world, task, 1_001_000, OccurrenceOverride::Restore);
     assert_eq!(unchanged, Err(Rejection::OccurrenceUnchanged { at: Timestamp(1_001_000) }));
     world.now = 1_001_000;
     assert_eq!(world.fire_due(task, &every_second()), (vec![1_001_000], 0));
@@ -105,13 +112,15 @@ fn an_override_can_be_undone() {
 #[test]
 fn a_postponed_occurrence_can_be_moved_again_or_skipped() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_001_000, Change::Move { to: Timestamp(1_005_000) }).expect("to come");
+    change(&mut world, task, 1_001_000, OccurrenceOverride::Move { to: Timestamp(1_005_000) })
+        .expect("to come");
     world.now = 1_001_000;
     world.fire_due(task, &every_second());
-    change(&mut world, task, 1_001_000, Change::Move { to: Timestamp(1_003_000) }).expect("it waits");
-    let restored = change(&mut world, task, 1_001_000, Change::Restore);
+    change(&mut world, task, 1_001_000, OccurrenceOverride::Move { to: Timestamp(1_003_000) })
+        .expect("it waits");
+    let restored = change(&mut world, task, 1_001_000, OccurrenceOverride::Restore);
     assert_eq!(restored, Err(Rejection::OccurrencePassed { at: Timestamp(1_001_000) }));
-    change(&mut world, task, 1_001_000, Change::Skip).expect("it waits");
+    change(&mut world, task, 1_001_000, OccurrenceOverride::Skip).expect("it waits");
     world.now = 1_003_000;
     assert_eq!(fire_moved(&mut world, task, 1_001_000), (0, 0, 1));
 }
@@ -121,8 +130,9 @@ fn past_occurrences_and_moves_into_the_past_are_rejected() {
     let (mut world, task) = world();
     world.now = 1_001_000;
     let passed = Err(Rejection::OccurrencePassed { at: Timestamp(1_001_000) });
-    assert_eq!(change(&mut world, task, 1_001_000, Change::Skip), passed);
-    let into_the_past = change(&mut world, task, 1_004_000, Change::Move { to: Timestamp(1_000_000) });
+    assert_eq!(change(&mut world, task, 1_001_000, OccurrenceOverride::Skip), passed);
+    let into_the_past =
+        change(&mut world, task, 1_004_000, OccurrenceOverride::Move { to: Timestamp(1_000_000) });
     assert_eq!(into_the_past, Err(Rejection::MovedIntoThePast { to: Timestamp(1_000_000) }));
 }
 
@@ -134,7 +144,8 @@ fn a_task_whose_last_instant_was_moved_is_finished_when_that_has_run() {
         ..definition()
     };
     let task = world.create(1, &once, Some(1_001_000));
-    change(&mut world, task, 1_001_000, Change::Move { to: Timestamp(1_005_000) }).expect("to come");
+    change(&mut world, task, 1_001_000, OccurrenceOverride::Move { to: Timestamp(1_005_000) })
+        .expect("to come");
     world.now = 1_001_000;
     assert_eq!(world.fire_due(task, &once), (Vec::new(), 1));
     assert_eq!(world.task(task).phase(), Phase::Active);
@@ -148,7 +159,8 @@ fn the_last_allowed_run_drops_moved_occurrences() {
     let mut world = World::new();
     let two_runs = Definition { max_runs: Some(2), ..every_second() };
     let task = world.create(1, &two_runs, Some(1_001_000));
-    change(&mut world, task, 1_001_000, Change::Move { to: Timestamp(1_005_000) }).expect("to come");
+    change(&mut world, task, 1_001_000, OccurrenceOverride::Move { to: Timestamp(1_005_000) })
+        .expect("to come");
     world.now = 1_003_000;
     assert_eq!(world.fire_due(task, &two_runs), (vec![1_002_000, 1_003_000], 1));
     assert_eq!(world.task(task).phase(), Phase::Finished);
@@ -160,7 +172,7 @@ fn update(task: TaskId, definition: &Definition, next: Option<i64>) -> Request {
     Request::UpdateTask {
         task,
         expected_version: None,
-        rules: Box::new(Rules::of(definition)),
+        rules: Box::new(SchedulingRules::of(definition)),
         definition: Sealed::definition(definition),
         next: next.map(Timestamp),
     }
@@ -169,7 +181,8 @@ fn update(task: TaskId, definition: &Definition, next: Option<i64>) -> Request {
 #[test]
 fn a_task_that_has_run_enough_under_a_new_definition_runs_nothing_that_was_moved() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_003_000, Change::Move { to: Timestamp(1_005_000) }).expect("to come");
+    change(&mut world, task, 1_003_000, OccurrenceOverride::Move { to: Timestamp(1_005_000) })
+        .expect("to come");
     world.now = 1_001_000;
     assert_eq!(world.fire_due(task, &every_second()), (vec![1_001_000], 0));
     let one_run = Definition { max_runs: Some(1), ..every_second() };
@@ -184,7 +197,8 @@ fn an_occurrence_that_ran_early_does_not_run_again_when_max_runs_is_raised() {
     let mut world = World::new();
     let one_run = Definition { max_runs: Some(1), ..every_second() };
     let task = world.create(1, &one_run, Some(1_001_000));
-    change(&mut world, task, 1_003_000, Change::Move { to: Timestamp(1_000_500) }).expect("to come");
+    change(&mut world, task, 1_003_000, OccurrenceOverride::Move { to: Timestamp(1_000_500) })
+        .expect("to come");
     world.now = 1_000_500;
     assert_eq!(fire_moved(&mut world, task, 1_003_000), (1, 0, 0));
     assert_eq!(world.task(task).phase(), Phase::Finished);
@@ -196,7 +210,7 @@ fn an_occurrence_that_ran_early_does_not_run_again_when_max_runs_is_raised() {
 #[test]
 fn an_override_from_an_earlier_definition_does_not_block_a_missed_range() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_003_000, Change::Skip).expect("to come");
+    change(&mut world, task, 1_003_000, OccurrenceOverride::Skip).expect("to come");
     let every_two = Trigger::Interval { every: Span::seconds(2), anchor: Some(Timestamp(0)) };
     let every_two = Definition { trigger: every_two, ..definition() };
     world.client(update(task, &every_two, Some(1_002_000))).expect("nothing is due");
@@ -211,7 +225,8 @@ fn a_late_moved_occurrence_follows_the_misfire_policy() {
     let policy = crate::task::definition::MisfirePolicy::Skip;
     let strict = Definition { misfire: Misfire { policy, ..Misfire::default() }, ..every_second() };
     let task = world.create(1, &strict, Some(1_001_000));
-    change(&mut world, task, 1_001_000, Change::Move { to: Timestamp(1_002_000) }).expect("to come");
+    change(&mut world, task, 1_001_000, OccurrenceOverride::Move { to: Timestamp(1_002_000) })
+        .expect("to come");
     world.now = 2_000_000;
     assert_eq!(fire_moved(&mut world, task, 1_001_000), (0, 1, 0));
     let missed = |event: &Event| matches!(event, Event::TaskSkipped { reason: SkipReason::Missed, .. });
@@ -221,8 +236,9 @@ fn a_late_moved_occurrence_follows_the_misfire_policy() {
 #[test]
 fn a_missed_range_never_contains_an_override() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_003_000, Change::Skip).expect("to come");
-    change(&mut world, task, 1_005_000, Change::Move { to: Timestamp(9_000_000) }).expect("to come");
+    change(&mut world, task, 1_003_000, OccurrenceOverride::Skip).expect("to come");
+    change(&mut world, task, 1_005_000, OccurrenceOverride::Move { to: Timestamp(9_000_000) })
+        .expect("to come");
     world.now = 1_900_000;
     let (ran, passed_over) = world.fire_due(task, &every_second());
     assert_eq!((ran.len(), passed_over), (61, 900 - 61), "the grace is a minute");
@@ -232,7 +248,7 @@ fn a_missed_range_never_contains_an_override() {
 #[test]
 fn a_paused_task_settles_its_overrides_before_its_definition_changes() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_002_000, Change::Skip).expect("to come");
+    change(&mut world, task, 1_002_000, OccurrenceOverride::Skip).expect("to come");
     world.client(Request::PauseTask { task, terms: crate::task::state::PauseTerms::NONE }).expect("active");
     world.now = 1_003_000;
     let mut counts = Vec::new();
@@ -275,7 +291,8 @@ fn an_instant_that_has_come_is_settled_before_its_task_is_deleted_or_changed_wha
 #[test]
 fn a_moved_occurrence_whose_time_has_come_is_settled_before_its_task_changes_pauses_or_goes() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_009_000, Change::Move { to: Timestamp(1_000_500) }).expect("to come");
+    change(&mut world, task, 1_009_000, OccurrenceOverride::Move { to: Timestamp(1_000_500) })
+        .expect("to come");
     world.now = 1_000_500;
     let overdue = Err(Rejection::Overdue { due: Timestamp(1_000_500) });
     let requests = [
@@ -295,7 +312,8 @@ fn a_moved_occurrence_whose_time_has_come_is_settled_before_its_task_changes_pau
 #[test]
 fn an_occurrence_moved_into_a_pause_is_missed_before_its_task_is_changed_or_deleted() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_009_000, Change::Move { to: Timestamp(1_000_500) }).expect("to come");
+    change(&mut world, task, 1_009_000, OccurrenceOverride::Move { to: Timestamp(1_000_500) })
+        .expect("to come");
     world.client(Request::PauseTask { task, terms: crate::task::state::PauseTerms::NONE }).expect("active");
     world.now = 1_000_500;
     assert_eq!(fire_moved(&mut world, task, 1_009_000), (0, 0, 1), "a paused task fires nothing");
@@ -317,7 +335,8 @@ fn an_occurrence_moved_into_a_pause_is_missed_before_its_task_is_changed_or_dele
 #[test]
 fn a_moved_occurrence_is_missed_only_when_paused_and_due() {
     let (mut world, task) = world();
-    change(&mut world, task, 1_009_000, Change::Move { to: Timestamp(1_000_500) }).expect("to come");
+    change(&mut world, task, 1_009_000, OccurrenceOverride::Move { to: Timestamp(1_000_500) })
+        .expect("to come");
     let slot = world.task(task).slot;
     let ignored = Ok(Accepted::Settled { fired: 0, passed_over: 0, ignored: 1 });
     world.client(Request::PauseTask { task, terms: crate::task::state::PauseTerms::NONE }).expect("active");

@@ -1,7 +1,7 @@
 //! Which instants run after a pause.
 
 use super::*;
-use crate::command::Change;
+use crate::command::OccurrenceOverride;
 use crate::schedule::jitter_of;
 use crate::task::definition::MisfirePolicy;
 use crate::task::trigger::IfPast;
@@ -127,7 +127,7 @@ fn an_occurrence_moved_into_a_pause_is_withheld_too() {
         };
         let day = FIRST + 24 * 60 * MINUTE;
         let task = world.create(1, &daily, Some(day));
-        let change = Change::Move { to: Timestamp(FIRST) };
+        let change = OccurrenceOverride::Move { to: Timestamp(FIRST) };
         world.client(Request::ChangeOccurrence { task, at: Timestamp(day), change }).expect("moved");
         world
             .client(Request::PauseTask { task, terms: crate::task::state::PauseTerms::NONE })

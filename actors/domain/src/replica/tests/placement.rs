@@ -132,7 +132,10 @@ fn a_drained_node_finishes_its_work_and_stays_drained_across_restarts() {
     assert_eq!(world.only_open().stage, Stage::Queued, "a restart does not end it");
     let mut bytes = Vec::new();
     world.replica.freeze().write_to(&mut bytes).expect("written");
-    assert!(Replica::restore(&mut &*bytes).expect("reads").drained().contains(&WORKER.0), "nor a snapshot");
+    assert!(
+        ClusterState::restore(&mut &*bytes).expect("reads").drained().contains(&WORKER.0),
+        "nor a snapshot"
+    );
     world.client(drain(false)).expect("may");
     assert_eq!(world.names(), ["NodeUndrained", "TaskStarted"], "queued work is granted immediately");
 }

@@ -10,7 +10,7 @@ use super::bounds::{
 };
 use super::moves::{Move, QUEUE, TARGET, first, gate, kind, moves};
 use super::*;
-use crate::command::{Change, LeaseEnd};
+use crate::command::{LeaseEnd, OccurrenceOverride};
 use crate::execution::state::{Grant, Occurrence};
 use crate::replica::placement::{BreakerState, next_grant};
 
@@ -71,7 +71,7 @@ impl Player {
                 let request = Request::UpdateTask {
                     task: id(*task),
                     expected_version: None,
-                    rules: Box::new(Rules::of(&definition)),
+                    rules: Box::new(SchedulingRules::of(&definition)),
                     definition: Sealed::definition(&definition),
                     next: first(&definition, now + 50).map(Timestamp),
                 };
@@ -86,9 +86,9 @@ impl Player {
                     self.world.replica.task(self.world.replica.tenant_number("acme")?, id(*task))?.next?;
                 let to = Timestamp(now + 20 * i64::from(how / 8));
                 let change = match how % 4 {
-                    0 => Change::Skip,
-                    1 => Change::Restore,
-                    _ => Change::Move { to },
+                    0 => OccurrenceOverride::Skip,
+                    1 => OccurrenceOverride::Restore,
+                    _ => OccurrenceOverride::Move { to },
                 };
                 let request = Request::ChangeOccurrence { task: id(*task), at, change };
                 Some(self.world.client_command("acme", request))
@@ -424,7 +424,7 @@ proptest! {
                 next_grant(restored.queue(), restored.workers()),
                 next_grant(player.world.replica.queue(), player.world.replica.workers())
             );
-            let next_outside = |replica: &Replica| {
+            let next_outside = |replica: &ClusterState| {
                 let tenant = replica.tenant_number("acme")?;
                 replica.queue().next_of(tenant, &QUEUE.into())
             };
@@ -438,7 +438,7 @@ proptest! {
         probed_once(&player.world);
         in_time(&player.world);
         paused_for_a_cause(&player.world);
-        let mut folded = Replica::default();
+        let mut folded = ClusterState::default();
         player.world.records.iter().for_each(|record| folded.evolve(record));
         prop_assert_eq!(folded.state_hash(), player.world.replica.state_hash());
     }

@@ -29,7 +29,7 @@ fn running(world: &World) -> usize {
 /// The state is a fold over its records, and survives a snapshot round trip.
 #[track_caller]
 fn assert_consistent(world: &World) {
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     world.records.iter().for_each(|record| folded.evolve(record));
     let hash = world.replica.state_hash();
     let restored = restored(&world.replica);

@@ -233,7 +233,7 @@ proptest! {
             play(&mut world, action, which);
             play(&mut restarted, action, which);
         }
-        let mut folded = Replica::default();
+        let mut folded = ClusterState::default();
         world.records.iter().for_each(|record| folded.evolve(record));
         prop_assert_eq!(folded.state_hash(), world.replica.state_hash());
         prop_assert_eq!(restarted.replica.state_hash(), world.replica.state_hash());

@@ -27,7 +27,7 @@ fn busy_world() -> World {
 #[test]
 fn a_fold_over_the_records_gives_the_same_state() {
     let world = busy_world();
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     world.records.iter().for_each(|record| folded.evolve(record));
     assert_eq!(folded.state_hash(), world.replica.state_hash());
 }
@@ -37,7 +37,7 @@ fn a_restored_snapshot_has_the_same_state_and_behaviour() {
     let mut world = busy_world();
     let mut bytes = Vec::new();
     world.replica.freeze().write_to(&mut bytes).expect("memory");
-    let mut restored = Replica::restore(&mut bytes.as_slice()).expect("readable");
+    let mut restored = ClusterState::restore(&mut bytes.as_slice()).expect("readable");
     assert_eq!(restored.state_hash(), world.replica.state_hash());
     let command = world.client_command("acme", Request::RunTask { task: TaskId(7) });
     let mut records = Vec::new();
@@ -53,7 +53,7 @@ fn a_damaged_snapshot_is_an_error_and_never_a_state() {
     let mut bytes = Vec::new();
     world.replica.freeze().write_to(&mut bytes).expect("memory");
     bytes.truncate(bytes.len() / 2);
-    assert!(Replica::restore(&mut bytes.as_slice()).is_err());
+    assert!(ClusterState::restore(&mut bytes.as_slice()).is_err());
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn a_snapshot_of_another_version_is_refused_by_name() {
     let oldest = crate::codec::OLDEST;
     let newest = crate::codec::VERSION;
     bytes[8] = newest + 1;
-    let refused = Replica::restore(&mut bytes.as_slice()).expect_err("not of this program").to_string();
+    let refused = ClusterState::restore(&mut bytes.as_slice()).expect_err("not of this program").to_string();
     let message = format!(
         "the snapshot header has format version {}; this program reads versions {oldest} to {newest}",
         newest + 1

@@ -15,7 +15,7 @@ impl World {
             let missed = self.replica.mark_missed(self.index, stamp, 0..self.replica.tasks().slots());
             self.records.extend(missed.expect("every task can be planned"));
         }
-        let mut folded = Replica::default();
+        let mut folded = ClusterState::default();
         self.records.iter().for_each(|record| folded.evolve(record));
         assert_eq!(folded.state_hash(), self.replica.state_hash(), "the state is a fold over its records");
     }

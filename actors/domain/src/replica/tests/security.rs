@@ -191,12 +191,12 @@ fn secrets_and_keys_are_part_of_the_state() {
     let mut world = World::new();
     put(&mut world, "acme", b"sealed").expect("put");
     send(&mut world, "acme", key("ci", 1)).expect("made");
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     world.records.iter().for_each(|record| folded.evolve(record));
     assert_eq!(folded.state_hash(), world.replica.state_hash());
     let mut bytes = Vec::new();
     world.replica.freeze().write_to(&mut bytes).expect("memory");
-    let restored = Replica::restore(&mut bytes.as_slice()).expect("readable");
+    let restored = ClusterState::restore(&mut bytes.as_slice()).expect("readable");
     assert_eq!(restored.state_hash(), world.replica.state_hash());
     assert_eq!(restored.security(), world.replica.security());
 }

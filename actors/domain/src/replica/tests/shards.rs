@@ -9,7 +9,7 @@ use crate::command::{AttemptOutcome, AttemptResult, Command, Idempotency, Origin
 use crate::execution::state::{Execution, Status};
 use crate::identifier::{Incarnation, NodeId, TaskId, TenantId};
 use crate::record::{ChainHead, Record, link};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::response::{Accepted, Rejection};
 use crate::security::SecurityRequest;
 use crate::shard::{ArrivalStatus, Departure, Location, Place, ShardRejection, ShardRequest, ShardStep};
@@ -43,7 +43,7 @@ fn step(world: &mut World, epoch: u64, step: ShardStep) -> Result<Accepted, Reje
     let command = Command::decode(&world.client_command("acme", request).encode()).unwrap();
     let outcome = world.apply(&command).outcome;
     let hash = world.replica.state_hash();
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     world.records.iter().for_each(|record| folded.evolve(record));
     assert_eq!(folded.state_hash(), hash);
     world.replica = restored(&world.replica);
@@ -68,7 +68,7 @@ fn departure(source: &World) -> Departure {
     departure.clone()
 }
 
-fn arrival(from: Option<&str>, records: &[Record], state: &Replica) -> Vec<ShardStep> {
+fn arrival(from: Option<&str>, records: &[Record], state: &ClusterState) -> Vec<ShardStep> {
     let last = records.last().unwrap();
     let (manifest, parts) = state.to_parts(ChainHead { sequence: last.header.sequence, hash: last.hash });
     let mut all = vec![ShardStep::Prepare {

@@ -16,7 +16,7 @@ use crate::shard::StateReader;
 use crate::timer::{DueTime, NewTimer, TimerRequest};
 
 /// Writes parts of at most `part_bytes`, and checks that they are.
-pub(super) fn in_parts(replica: &Replica, part_bytes: usize) -> Vec<u8> {
+pub(super) fn in_parts(replica: &ClusterState, part_bytes: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     replica.freeze().write_parts(&mut PartWriter::new(&mut bytes, VERSION, part_bytes)).expect("memory");
 
@@ -84,14 +84,14 @@ proptest! {
         }
 
         let bytes = in_parts(&world.replica, part_bytes);
-        let read = Replica::restore(&mut &bytes[..]).expect("readable");
+        let read = ClusterState::restore(&mut &bytes[..]).expect("readable");
         prop_assert_eq!(read.state_hash(), world.replica.state_hash());
         prop_assert_eq!(read.executions(), world.replica.executions());
         prop_assert_eq!(read.memory_usage(None), world.replica.memory_usage(None));
-        prop_assert!(Replica::restore(&mut &bytes[..bytes.len() * padding / 100]).is_err());
+        prop_assert!(ClusterState::restore(&mut &bytes[..bytes.len() * padding / 100]).is_err());
 
         let (manifest, parts) = restored(&read.extract(world.tenant())).to_parts(ChainHead::default());
-        let moved = Replica::restore(&mut StateReader::new(&parts)).expect("readable");
+        let moved = ClusterState::restore(&mut StateReader::new(&parts)).expect("readable");
         prop_assert_eq!(moved.state_hash(), manifest.digest);
     }
 }

@@ -10,7 +10,7 @@ use crate::memory::MemoryRequest;
 use crate::replica::memory_limits::OVERDRAWN_OPEN_MAX;
 use crate::replica::starts::OPEN_MAX;
 use crate::security::SecurityRequest;
-use crate::start::{BackfillValues, Effect, Rule, StartRequest, Way};
+use crate::start::{BackfillValues, Effect, Rule, StartRequest, StartSource};
 use crate::task::state::PauseTerms;
 use crate::task::trigger::AfterCondition;
 use crate::timer::{DueTime, NewTimer, OPEN_PER_TASK_MAX, TimerRequest};
@@ -23,7 +23,7 @@ const DUE: i64 = 1_001_000;
 
 struct Case {
     world: World,
-    way: Way,
+    way: StartSource,
     target: Definition,
     /// The execution whose end or retry causes the start.
     cause: Option<Arc<Execution>>,
@@ -45,7 +45,7 @@ fn timers(keys: std::ops::Range<usize>, delay: u64) -> Request {
 
 impl Case {
     /// Does all that comes before the start.
-    fn new(way: Way, rule: Rule, overlap: Overlap) -> Self {
+    fn new(way: StartSource, rule: Rule, overlap: Overlap) -> Self {
         OPEN_MAX.set(usize::MAX);
         let mut world = World::with_worker(10);
         let mut target = Definition { trigger: Trigger::Manual, overlap, ..queued() };
@@ -55,28 +55,28 @@ impl Case {
 
         let instants = vec![Timestamp(1), Timestamp(2)];
         let preparation = match way {
-            Way::Manual | Way::Bulk => None,
-            Way::Schedule => {
+            StartSource::Manual | StartSource::Bulk => None,
+            StartSource::Schedule => {
                 target.trigger = definition().trigger;
                 None
             }
-            Way::Event => {
+            StartSource::Event => {
                 target.trigger = events::on_finished(&[]);
                 None
             }
-            Way::Timer => {
+            StartSource::Timer => {
                 target.trigger = Trigger::Timer { since: Since };
                 Some(timers(0..1, 1_000))
             }
-            Way::Chain => {
+            StartSource::Chain => {
                 world.create(OTHER.0, &definition(), None);
                 target.trigger = Trigger::After { tasks: vec![OTHER], condition: AfterCondition::AllDone };
                 Some(Request::RunTask { task: OTHER })
             }
-            Way::Call => Some(Request::RunTask { task: OTHER }),
-            Way::Retry => Some(Request::RunTask { task: TASK }),
-            Way::Backfill => Some(Request::Backfill { task: TASK, instants, concurrency: 1 }),
-            Way::CatchUp => Some(
+            StartSource::Call => Some(Request::RunTask { task: OTHER }),
+            StartSource::Retry => Some(Request::RunTask { task: TASK }),
+            StartSource::Backfill => Some(Request::Backfill { task: TASK, instants, concurrency: 1 }),
+            StartSource::CatchUp => Some(
                 StartRequest::CatchUp {
                     task: TASK,
                     instants,
@@ -87,14 +87,14 @@ impl Case {
                 .into(),
             ),
         };
-        world.create(TASK.0, &target, (way == Way::Schedule).then_some(DUE));
-        if way == Way::Call {
+        world.create(TASK.0, &target, (way == StartSource::Schedule).then_some(DUE));
+        if way == StartSource::Call {
             world.create(OTHER.0, &calling(TASK, 2), None);
         }
 
         preparation.into_iter().for_each(|request| _ = world.client(request).expect("prepared"));
         let cause = world.open().into_iter().find(|open| !open.rules.is_workflow());
-        if let Some(open) = cause.as_ref().filter(|_| way == Way::Retry) {
+        if let Some(open) = cause.as_ref().filter(|_| way == StartSource::Retry) {
             world.client(Request::CancelExecution { execution: open.id }).expect("cancelled");
         }
         Self { world, way, target, cause }
@@ -137,18 +137,18 @@ impl Case {
     }
 
     fn fill(&mut self) {
-        if self.way == Way::Schedule {
+        if self.way == StartSource::Schedule {
             return (0..OPEN_EXECUTIONS_PER_TASK_MAX)
                 .for_each(|_| self.accept(Request::RunTask { task: TASK }));
         }
-        if self.way == Way::Timer {
+        if self.way == StartSource::Timer {
             for first in (1..=OPEN_PER_TASK_MAX).step_by(500) {
                 self.accept(timers(first..first + 500, 0));
                 self.fire_timers().expect("fired");
             }
         }
         self.accept(many(2));
-        let is_ending = matches!(self.way, Way::Backfill | Way::CatchUp);
+        let is_ending = matches!(self.way, StartSource::Backfill | StartSource::CatchUp);
         OPEN_MAX.set(self.world.replica.open_count(self.world.task(TASK)) - usize::from(is_ending));
     }
 
@@ -175,7 +175,7 @@ impl Case {
         let world = &mut self.world;
         let cause = || self.cause.as_ref().expect("prepared");
         match self.way {
-            Way::Schedule => {
+            StartSource::Schedule => {
                 let task = world.task(TASK);
                 let timetable = world.timetable(TASK, &self.target);
                 let due = plan::due(
@@ -188,13 +188,17 @@ impl Case {
                 );
                 world.scheduler(Request::Fire(due))
             }
-            Way::Manual => world.client(Request::RunTask { task: TASK }),
-            Way::Bulk => world.client(many(2)),
-            Way::Retry => world.client(Request::RetryExecution(reopening(cause()))),
-            Way::Event => world.client(events::event("build.finished", "{}")),
-            Way::Timer => self.fire_timers(),
-            Way::Call | Way::Chain => world.report(cause().id, AttemptOutcome::Succeeded(None)),
-            Way::Backfill | Way::CatchUp => world.client(Request::CancelExecution { execution: cause().id }),
+            StartSource::Manual => world.client(Request::RunTask { task: TASK }),
+            StartSource::Bulk => world.client(many(2)),
+            StartSource::Retry => world.client(Request::RetryExecution(reopening(cause()))),
+            StartSource::Event => world.client(events::event("build.finished", "{}")),
+            StartSource::Timer => self.fire_timers(),
+            StartSource::Call | StartSource::Chain => {
+                world.report(cause().id, AttemptOutcome::Succeeded(None))
+            }
+            StartSource::Backfill | StartSource::CatchUp => {
+                world.client(Request::CancelExecution { execution: cause().id })
+            }
         }
     }
 
@@ -219,11 +223,11 @@ impl Case {
                 _ if has_timer || world.replica.backfills_of(TASK).any(|(_, it)| !it.left.is_empty()) => {
                     Effect::Defer
                 }
-                Way::Schedule => Effect::Unfired,
+                StartSource::Schedule => Effect::Unfired,
                 _ => return None,
             });
         };
-        if self.way == Way::Call && opened.len() == 1 {
+        if self.way == StartSource::Call && opened.len() == 1 {
             return Some(Effect::Throttle);
         }
 
@@ -246,7 +250,7 @@ impl Case {
 }
 
 /// The effect of a rule. Whatever it postpones must run once the rule is lifted, also after a snapshot.
-fn observe(way: Way, rule: Rule, overlap: Overlap) -> Effect {
+fn observe(way: StartSource, rule: Rule, overlap: Overlap) -> Effect {
     let mut case = Case::new(way, rule, overlap);
     case.impose(rule);
     let position = case.world.records.len();
@@ -268,7 +272,7 @@ fn observe(way: Way, rule: Rule, overlap: Overlap) -> Effect {
 
 #[test]
 fn every_rule_does_to_every_way_what_the_table_says() {
-    for &way in Way::ALL {
+    for &way in StartSource::ALL {
         for &rule in Rule::ALL {
             let effect = match rule {
                 Rule::Overlap => match [Overlap::Skip, Overlap::QueueAll].map(|it| observe(way, rule, it)) {
@@ -276,7 +280,7 @@ fn every_rule_does_to_every_way_what_the_table_says() {
                     [one, other] if one == other => one,
                     other => panic!("{way:?}: {other:?}"),
                 },
-                Rule::Backlog if way == Way::Schedule => observe(way, rule, Overlap::QueueAll),
+                Rule::Backlog if way == StartSource::Schedule => observe(way, rule, Overlap::QueueAll),
                 _ => observe(way, rule, Overlap::Allow),
             };
             assert_eq!(effect, way.effect(rule), "{way:?} under {rule:?}");
@@ -290,7 +294,7 @@ fn the_manual_prints_the_table() {
         format!("| {first} | {} |\n", Vec::from_iter(Rule::ALL.iter().map(|rule| cell(*rule))).join(" | "))
     };
     let mut table = row("way", &Rule::name) + &row("---", &|_| "---");
-    table.extend(Way::ALL.iter().map(|way| row(way.name(), &|rule| way.effect(rule).name())));
+    table.extend(StartSource::ALL.iter().map(|way| row(way.name(), &|rule| way.effect(rule).name())));
     assert!(
         include_str!("../../../../../docs/reference/starts.md").contains(&table),
         "starts.md must have:\n{table}"

@@ -121,7 +121,7 @@ fn running(world: &World) -> Vec<Arc<Execution>> {
 
 /// Leases what it can, on a state that was restored from a snapshot and equals the fold of its records.
 fn leased(world: &mut World) -> Vec<(ExecutionId, u64)> {
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     world.records.iter().for_each(|record| folded.evolve(record));
     world.replica = restored(&world.replica);
     assert_eq!(folded.state_hash(), world.replica.state_hash());

@@ -45,13 +45,13 @@ pub(super) fn calendar() -> Calendar {
     Calendar { description, mode, timezone, ..Calendar::default() }
 }
 
-pub(super) fn snapshot(replica: &Replica) -> Vec<u8> {
+pub(super) fn snapshot(replica: &ClusterState) -> Vec<u8> {
     let mut bytes = Vec::new();
     replica.freeze().write_to(&mut bytes).expect("memory");
     bytes
 }
 
-fn mentions(replica: &Replica) -> bool {
+fn mentions(replica: &ClusterState) -> bool {
     snapshot(replica).windows(PLANTED.len()).any(|some| some == PLANTED.as_bytes())
 }
 
@@ -116,7 +116,7 @@ fn deletion_removes_everything_of_a_tenant_and_nothing_of_another() {
     assert!(mentions(&world.replica));
     let acme = world.tenant();
     let beta = world.replica.tenant_number("beta").expect("known");
-    let theirs = |replica: &Replica| {
+    let theirs = |replica: &ClusterState| {
         let open = replica.executions().values().filter(|open| open.tenant == beta).cloned();
         (replica.task(beta, TaskId(1)).cloned(), open.collect::<Vec<_>>(), replica.used(beta))
     };
@@ -155,8 +155,8 @@ fn deletion_removes_everything_of_a_tenant_and_nothing_of_another() {
 /// deleted tenant's records are erased.
 #[track_caller]
 fn assert_consistent(world: &World) {
-    let mut folded = Replica::default();
-    let mut without = Replica::default();
+    let mut folded = ClusterState::default();
+    let mut without = ClusterState::default();
     let deletions = world.replica.deletions();
     for record in &world.records {
         folded.evolve(record);
@@ -170,7 +170,7 @@ fn assert_consistent(world: &World) {
     let hash = world.replica.state_hash();
     assert_eq!((folded.state_hash(), restored(&world.replica).state_hash()), (hash, hash));
     assert_eq!((without.tenants(), without.deletions()), (world.replica.tenants(), deletions));
-    let tasks = |replica: &Replica| {
+    let tasks = |replica: &ClusterState| {
         replica.tasks().iter().map(|task| (task.tenant, task.id, task.slot)).collect::<Vec<_>>()
     };
     assert_eq!(tasks(&without), tasks(&world.replica));

@@ -105,7 +105,7 @@ fn a_backlog_stays_pending_in_a_snapshot_and_in_a_fold() {
         set(&mut world, (0..1_000).map(|number| timer(&format!("{part}-{number}"), 0)));
     }
     assert_eq!(fire_after(&mut world, 0).len(), OPEN_PER_TASK_MAX);
-    let mut folded = Replica::default();
+    let mut folded = ClusterState::default();
     world.records.iter().for_each(|record| folded.evolve(record));
     world.replica = restored(&world.replica);
     assert_eq!(world.replica.state_hash(), folded.state_hash());

@@ -3,7 +3,7 @@
 use super::events::event;
 use super::*;
 use crate::codec::Since;
-use crate::command::Change;
+use crate::command::OccurrenceOverride;
 use crate::start::{BackfillValues, StartRequest};
 use crate::task::parameters::Parameter;
 use crate::task::state::Phase;
@@ -56,7 +56,7 @@ fn an_occurrence_has_the_values_of_its_schedule_also_when_it_is_moved() {
     assert_eq!(values_after(&mut world, Request::Fire(items)), "10");
 
     let at = Timestamp(1_005_000);
-    let change = Change::Move { to: Timestamp(1_002_500) };
+    let change = OccurrenceOverride::Move { to: Timestamp(1_002_500) };
     world.client(Request::ChangeOccurrence { task: TASK, at, change }).expect("moved");
     world.now = 1_002_500;
     let moved = Request::FireMoved(vec![(world.task(TASK).slot, at)]);

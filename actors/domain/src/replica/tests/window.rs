@@ -101,7 +101,7 @@ fn nothing_expires_by_itself() {
 #[test]
 fn unreadable_command_bytes_are_rejected() {
     let error = Command::decode(&[7, 7, 7]).expect_err("not a command");
-    let response = Replica::refuse_unreadable(3, &error);
+    let response = ClusterState::refuse_unreadable(3, &error);
     assert!(matches!(response.outcome, Err(Rejection::Unreadable { .. })));
 }
 

@@ -96,7 +96,7 @@ impl World {
 
     /// The open steps, after checking that a fold and a snapshot give the same state.
     fn open_steps(&self) -> String {
-        let mut folded = Replica::default();
+        let mut folded = ClusterState::default();
         self.records.iter().for_each(|record| folded.evolve(record));
         assert_eq!(folded.state_hash(), self.replica.state_hash());
         assert_eq!(restored(&self.replica).state_hash(), self.replica.state_hash());
@@ -297,7 +297,7 @@ fn a_retry_repeats_the_failed_items_with_the_original_definition() {
     let (mut world, run) = World::started(&release());
     let before = world.replica.execution(run).expect("open").clone();
     let changed = workflow(vec![step("other", &[])]);
-    let (rules, definition) = (Box::new(Rules::of(&changed)), Sealed::definition(&changed));
+    let (rules, definition) = (Box::new(SchedulingRules::of(&changed)), Sealed::definition(&changed));
     let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next: None };
     world.client(update).expect("changed");
     world.succeed_steps(&["build", ITEMS[0]]);

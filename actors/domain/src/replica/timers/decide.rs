@@ -8,12 +8,12 @@ use crate::identifier::{TaskId, TenantId};
 use crate::limits::FIRES_PER_COMMAND_MAX;
 use crate::planted::Bug;
 use crate::record::Record;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::replica::starts::Start;
 use crate::response::{Accepted, Rejection};
-use crate::start::Way;
-use crate::task::rules::Rules;
+use crate::start::StartSource;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::timer::{
@@ -25,7 +25,7 @@ use crate::timestamp::{Stamp, Timestamp};
 /// Bytes of records after which a command fires no more timers.
 const FIRED_BYTES_MAX: usize = 1024 * 1024;
 
-impl Replica {
+impl ClusterState {
     /// Skips some of the timers that were due before a restore, as the entry at `index`: the original cluster may have
     /// fired or cancelled them. Returns the records; there are none when it is done.
     pub fn skip_overdue_timers(&mut self, index: u64, stamp: Stamp) -> Vec<Record> {
@@ -43,7 +43,7 @@ impl Replica {
     /// The start that a task's first timer requests.
     fn first_timer(&self, task: &Task) -> Option<Start> {
         let timer = self.pending_timers(task.tenant, task.id)?.first()?;
-        let mut start = Start::new(Way::Timer, task, timer.id().occurrence(), timer.id().at);
+        let mut start = Start::new(StartSource::Timer, task, timer.id().occurrence(), timer.id().at);
         let binding = start.binding_mut();
         binding.parameters = timer.parameters().map(|text| Sealed::in_clear(text.into()));
         binding.timer = Some(TimerOrigin { key: timer.key().into(), set_by: timer.set_by().into() });
@@ -79,7 +79,11 @@ impl ApplyContext<'_> {
     }
 
     /// Rejects an update that would leave pending timers without their trigger.
-    pub(in crate::replica) fn check_timers_kept(&self, task: TaskId, rules: &Rules) -> Result<(), Rejection> {
+    pub(in crate::replica) fn check_timers_kept(
+        &self,
+        task: TaskId,
+        rules: &SchedulingRules,
+    ) -> Result<(), Rejection> {
         match self.replica.pending_timers(self.tenant, task) {
             Some(pending) if !rules.has_timers => {
                 Err(Rejection::Timer(TimerRejection::Pending { count: pending.count() as u64 }, Since))

@@ -7,14 +7,14 @@ mod decide;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Replica;
+use super::ClusterState;
 use crate::execution::state::{Execution, Occurrence};
 use crate::footprint::{Counted, Tally, account};
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::planted::Bug;
 use crate::record::Record;
 use crate::replica::shards::Transfer;
-use crate::start::Way;
+use crate::start::StartSource;
 use crate::task::sealed::Sealed;
 use crate::task::state::Task;
 use crate::timer::{PendingTimers, Timer, TimerEvent, TimerId};
@@ -113,7 +113,7 @@ impl Timers {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// A task's pending timers, if it has any. A clone shares them.
     #[must_use]
     pub fn pending_timers(&self, tenant: TenantId, task: TaskId) -> Option<&Arc<PendingTimers>> {
@@ -145,7 +145,7 @@ impl Replica {
     /// Why a task's timers stay pending when they are due.
     #[must_use]
     pub fn timer_obstacle(&self, task: &Task) -> Option<&'static str> {
-        self.deferral(task, Way::Timer)
+        self.deferral(task, StartSource::Timer)
     }
 
     /// The tasks whose timers may fire, by the time of their first, from a position on.

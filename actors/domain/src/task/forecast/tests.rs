@@ -8,7 +8,7 @@ use crate::schedule::calendar::CalendarMode;
 use crate::sparse_box::SparseBox;
 use crate::task::action::{Action, Operation};
 use crate::task::definition::Definition;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::task::state::{Override, Stream};
 use crate::task::trigger::{Dst, IfPast, Syntax, Trigger};
@@ -51,7 +51,7 @@ fn task(number: u128, definition: &Definition, settled: Timestamp) -> Task {
         runs: 0,
         created_at: CREATED,
         updated_at: CREATED,
-        rules: Rules::of(definition).into(),
+        rules: SchedulingRules::of(definition).into(),
         definition: Sealed::definition(definition),
         activity: SparseBox::default(),
         stream: Stream::default(),

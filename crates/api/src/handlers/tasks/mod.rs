@@ -15,7 +15,7 @@ use actix_web::http::header::{ContentType, ETAG, LOCATION};
 use escapement_audit::json::AuditEvent;
 use escapement_documents::tasks::{self, BulkRunRequest, RunRequest, State, TaskDefinition};
 use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Kind;
+use escapement_domain::task::definition::WorkKind;
 use escapement_domain::task::state::PauseTerms;
 use escapement_domain::words::Words as _;
 use escapement_responses::List;
@@ -135,7 +135,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let limit = parameters.limit();
     let filter = TaskFilter {
         state: parameters.choice("state", TaskState::WORDS),
-        kind: parameters.choice("kind", Kind::WORDS),
+        kind: parameters.choice("kind", WorkKind::WORDS),
         label: parameters.label(),
         name: parameters.text("name"),
         id: parameters.text("id"),

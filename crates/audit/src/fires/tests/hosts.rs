@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use escapement_domain::codec::Since;
 use escapement_domain::event::AttemptEnded;
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::workflow::{Matrix, WorkflowEvent};
 
 use super::*;
@@ -49,7 +49,7 @@ fn succeeded(item: u32, host: Option<&str>) -> [Event; 2] {
         task_version: 1,
         next: FOLLOWING,
         held: false,
-        binding: Some(Arc::new(Binding { host: host.map(Arc::from), ..Binding::default() })),
+        binding: Some(Arc::new(ExecutionInputs { host: host.map(Arc::from), ..ExecutionInputs::default() })),
         number: 0,
     };
     [scheduled, completed(execution)]

@@ -6,7 +6,7 @@ use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::{Lent, LentDecision, LoanEvent, LoanFact};
 use escapement_domain::codec::Since;
 use escapement_domain::event::RequeueCause;
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::execution::state::Holder;
 
 use super::*;
@@ -50,7 +50,7 @@ impl SyntheticLog {
         let execution = ExecutionId::of(task, occurrence, scheduled_at);
         let lent =
             Some(Arc::new(Lent { host: HOST.into(), token: 2, handled_at: scheduled_at.plus(Span(5)) }));
-        let binding = Some(Arc::new(Binding { lent: lent.clone(), ..Binding::default() }));
+        let binding = Some(Arc::new(ExecutionInputs { lent: lent.clone(), ..ExecutionInputs::default() }));
         let (slot, task_version, next, held) = (0, 1, FOLLOWING, false);
         let second = match decision {
             LentDecision::Started => {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use escapement_domain::codec::Since;
-use escapement_domain::command::Change;
+use escapement_domain::command::OccurrenceOverride;
 use escapement_domain::event::CorrectionEvent;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 
@@ -41,7 +41,7 @@ impl SyntheticLog {
         self.add(last, suppressed);
     }
 
-    fn is_changed(&mut self, instant: i64, change: Change, at: i64) {
+    fn is_changed(&mut self, instant: i64, change: OccurrenceOverride, at: i64) {
         self.add(
             minute(at),
             Event::TaskOccurrenceChanged { slot: 0, task: TASK, at: minute(instant), change },
@@ -78,8 +78,8 @@ impl SyntheticLog {
     }
 }
 
-fn to(to: i64) -> Change {
-    Change::Move { to: minute(to) }
+fn to(to: i64) -> OccurrenceOverride {
+    OccurrenceOverride::Move { to: minute(to) }
 }
 
 #[test]
@@ -140,15 +140,15 @@ fn the_last_remaining_run_is_the_next_that_the_calendar_allows() {
 #[test]
 fn a_manual_skip_without_an_override_is_a_miss() {
     let mut log = SyntheticLog::of(&every(10), 0, 45);
-    log.is_changed(10, Change::Skip, 1);
-    log.is_changed(20, Change::Skip, 2);
-    log.is_changed(20, Change::Restore, 3);
-    log.is_changed(40, Change::Skip, 4);
+    log.is_changed(10, OccurrenceOverride::Skip, 1);
+    log.is_changed(20, OccurrenceOverride::Skip, 2);
+    log.is_changed(20, OccurrenceOverride::Restore, 3);
+    log.is_changed(40, OccurrenceOverride::Skip, 4);
     log.skips(Occurrence::Scheduled(minute(10)), 10, SkipReason::ByHand);
     log.skips(Occurrence::Scheduled(minute(20)), 20, SkipReason::ByHand);
     log.check(21, "10 skipped by_hand, 20 missed groundless, 30 pending, 40 pending by_hand");
     let mut log = SyntheticLog::of(&every(10), 0, 15);
-    log.is_changed(10, Change::Skip, 1);
+    log.is_changed(10, OccurrenceOverride::Skip, 1);
     log.fires(10, 0);
     log.check(11, "10 unexpected by_hand");
 }
@@ -197,8 +197,8 @@ fn a_moved_occurrence_can_be_moved_again_skipped_or_restored() {
     log.is_changed(10, to(18), 14);
     log.runs_moved(10, 18, 0);
     log.is_moved(20, 25);
-    log.is_changed(20, Change::Skip, 24);
-    log.is_changed(40, Change::Restore, 24);
+    log.is_changed(20, OccurrenceOverride::Skip, 24);
+    log.is_changed(40, OccurrenceOverride::Restore, 24);
     log.check(24, "10 skipped moved, 18 on_time from 10, 20 skipped by_hand, 30 pending, 40 pending");
 }
 

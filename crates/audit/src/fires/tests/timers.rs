@@ -1,7 +1,7 @@
 //! Reconciliation of the timers that are due in minutes 10 to 20.
 
 use escapement_domain::codec::Since;
-use escapement_domain::execution::binding::Binding;
+use escapement_domain::execution::binding::ExecutionInputs;
 use escapement_domain::task::state::PauseTerms;
 use escapement_domain::timer::{TimerEvent, TimerId, TimerOrigin};
 
@@ -66,9 +66,9 @@ impl TimerLog {
     }
 }
 
-fn binding(key: &str) -> Arc<Binding> {
+fn binding(key: &str) -> Arc<ExecutionInputs> {
     let timer = Some(TimerOrigin { key: key.into(), set_by: "ann".into() });
-    Arc::new(Binding { timer, ..Binding::default() })
+    Arc::new(ExecutionInputs { timer, ..ExecutionInputs::default() })
 }
 
 #[test]

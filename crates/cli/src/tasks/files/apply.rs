@@ -122,21 +122,21 @@ pub(crate) struct Plan {
 /// The planned change for one task.
 pub(crate) struct PlannedChange {
     pub(crate) manifest: Manifest,
-    pub(crate) change: Change,
+    pub(crate) change: AppliedChange,
     /// Whether the task is paused in the cluster and stays so, because it is held or its definition has no `state`.
     pub(crate) keeps_pause: bool,
     /// Warnings about what it would break if it were applied alone.
     breaks: Vec<String>,
 }
 
-pub(crate) enum Change {
+pub(crate) enum AppliedChange {
     Create,
     /// These fields differ.
     Replace(Vec<FieldChange>),
     None,
 }
 
-impl Change {
+impl AppliedChange {
     fn replaces_trigger(&self) -> bool {
         matches!(self, Self::Replace(fields) if fields.iter().any(|it| it.field == "trigger"))
     }
@@ -226,14 +226,14 @@ async fn apply_all(
     let mut known = TaskIdCache { client, ids: BTreeMap::new() };
     let plan = plan_all(input, options, prunes_settings, &mut known).await?;
     let Plan { tasks, deleted_tasks, settings } = &plan;
-    let changes = tasks.iter().filter(|step| !matches!(step.change, Change::None));
+    let changes = tasks.iter().filter(|step| !matches!(step.change, AppliedChange::None));
     let changes: Vec<&Manifest> = changes.map(|step| &step.manifest).collect();
     let writes = settings.writes().count();
     let differences = changes.len() + deleted_tasks.len() + writes + settings.deletions.len();
     // The node must see which successors follow a new zone, and which keep their own. It skips those that match.
     let mut sent = changes.clone();
     if tasks.iter().any(|step| step.change.replaces_trigger()) {
-        let unchanged = tasks.iter().filter(|step| matches!(step.change, Change::None));
+        let unchanged = tasks.iter().filter(|step| matches!(step.change, AppliedChange::None));
         sent.extend(unchanged.map(|step| &step.manifest).filter(|manifest| is_successor(manifest)));
     }
     let mut obstacle = None;
@@ -492,16 +492,16 @@ async fn plan(
                 }
                 let keeps_pause = task["state"] != "paused" && planned.task["state"] == "paused";
                 let change = match planned.change {
-                    OpenEnum::Known(task::Change::Create) => Change::Create,
-                    OpenEnum::Known(task::Change::None) if !follows_new => Change::None,
+                    OpenEnum::Known(task::Change::Create) => AppliedChange::Create,
+                    OpenEnum::Known(task::Change::None) if !follows_new => AppliedChange::None,
                     _ if follows_new => {
                         // The substitute that was validated may equal the existing task.
                         let planned = with_other_tasks(planned.task, task);
-                        Change::Replace(differences(known.client, name, &planned).await?)
+                        AppliedChange::Replace(differences(known.client, name, &planned).await?)
                     }
-                    _ => Change::Replace(differences(known.client, name, &planned.task).await?),
+                    _ => AppliedChange::Replace(differences(known.client, name, &planned.task).await?),
                 };
-                has_new_trigger |= matches!(change, Change::Create) || change.replaces_trigger();
+                has_new_trigger |= matches!(change, AppliedChange::Create) || change.replaces_trigger();
                 steps.push(PlannedChange { manifest, change, keeps_pause, breaks });
             }
             Err(Failure::Refused(problem)) if problem.status < 500 => {

@@ -13,22 +13,22 @@ use escapement_formats::yaml;
 use serde_json::{Value, json};
 
 use super::action_difference::{action_difference, concealed, env_difference, mask_note};
-use super::apply::{Change, Plan, PlannedChange};
+use super::apply::{AppliedChange, Plan, PlannedChange};
 use super::apply_settings::{FieldChange, SettingChange, SettingsPlan};
 use super::manifest::Manifest;
 use super::setting::SettingId;
 use super::setting_credentials::sends_mail;
 
 pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) -> Result<(), Failure> {
-    let named = |is_selected: fn(&Change) -> bool| -> Vec<&str> {
+    let named = |is_selected: fn(&AppliedChange) -> bool| -> Vec<&str> {
         plan.tasks.iter().filter(|step| is_selected(&step.change)).map(|step| &*step.manifest.name).collect()
     };
-    let unchanged = named(|change| matches!(change, Change::None));
+    let unchanged = named(|change| matches!(change, AppliedChange::None));
     if screen.output == Output::Json {
         let mut output = json!({
             "dry_run": is_dry,
-            "created": named(|change| matches!(change, Change::Create)),
-            "changed": named(|change| matches!(change, Change::Replace(_))),
+            "created": named(|change| matches!(change, AppliedChange::Create)),
+            "changed": named(|change| matches!(change, AppliedChange::Replace(_))),
             "deleted": plan.deleted_tasks.iter().map(|(_, name)| name).collect::<Vec<_>>(),
             "unchanged": unchanged,
         });
@@ -51,8 +51,8 @@ pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) 
     for step in &plan.tasks {
         let name = &step.manifest.name;
         match &step.change {
-            Change::Create => lines.push(format!("create  {name}")),
-            Change::Replace(fields) => {
+            AppliedChange::Create => lines.push(format!("create  {name}")),
+            AppliedChange::Replace(fields) => {
                 let names: Vec<&str> = fields.iter().map(|change| &*change.field).collect();
                 lines.push(format!("change  {name}: {}", names.join(", ")));
                 for field in fields {
@@ -83,7 +83,7 @@ pub(crate) fn print_changes(plan: &Plan, is_dry: bool, screen: &mut Screen<'_>) 
                     }
                 }
             }
-            Change::None => {}
+            AppliedChange::None => {}
         }
     }
     lines.extend(mask_note(&lines));
@@ -196,7 +196,7 @@ fn settings_json(plan: &SettingsPlan) -> Value {
 
 /// Says that a new task does not catch up from its `start_at`, as one in Airflow would.
 pub(super) fn note_past_starts(tasks: &[PlannedChange]) {
-    for step in tasks.iter().filter(|step| matches!(step.change, Change::Create)) {
+    for step in tasks.iter().filter(|step| matches!(step.change, AppliedChange::Create)) {
         let task = &step.manifest.task;
         let Some(start) = task["start_at"].as_str() else { continue };
         let at = Timestamp::parse(start).or_else(|_| Timestamp::parse(&format!("{start}T00:00:00Z")));

@@ -15,7 +15,7 @@ use escapement_formats::json::escaped;
 use escapement_security::secrets_named;
 use serde_json::Value;
 
-use super::apply::{Change, PlannedChange};
+use super::apply::{AppliedChange, PlannedChange};
 use super::apply_order::step_pointers;
 use super::export_portability::steps_of;
 use super::manifest::{Definitions, Manifest};
@@ -143,7 +143,7 @@ impl SettingsPlan {
         let deleted: BTreeSet<&SettingId> = self.deletions.iter().collect();
         let tasks: Vec<&Manifest> = steps.iter().map(|step| &step.manifest).collect();
         // The node checks a share only when its task is written.
-        let written = steps.iter().filter(|step| !matches!(step.change, Change::None));
+        let written = steps.iter().filter(|step| !matches!(step.change, AppliedChange::None));
         let mut errors = oversized_shares(&mut written.map(|step| &step.manifest), &mut self.writes());
         let mut others: Vec<Value> = Vec::new();
         if deleted.iter().any(|id| {

@@ -5,7 +5,7 @@
 
 /// What a program does with the words after its options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ProgramKind {
     /// Runs its first operand, as a script or, with `-c`, as code.
     Shell,
     /// Runs the last of this many operands, unless an option gave it code.
@@ -31,7 +31,7 @@ pub(super) enum Kind {
 /// The syntax of some programs. Lists are separated by spaces, and in a list of options `:abc` stands for `-a -b -c`.
 #[derive(Debug)]
 pub(super) struct Program {
-    pub(super) kind: Kind,
+    pub(super) kind: ProgramKind,
     /// Without directory and version.
     names: &'static str,
     /// Options without an argument.
@@ -45,7 +45,7 @@ pub(super) struct Program {
 }
 
 impl Program {
-    const fn new(kind: Kind, names: &'static str, flags: &'static str, valued: &'static str) -> Self {
+    const fn new(kind: ProgramKind, names: &'static str, flags: &'static str, valued: &'static str) -> Self {
         Self { kind, names, flags, valued, code: "", unsafe_words: "" }
     }
 
@@ -79,7 +79,7 @@ pub(super) fn lists(list: &str, word: &str) -> bool {
     })
 }
 
-use Kind::{
+use ProgramKind::{
     CodeAnywhere, CodeInArguments, ContainerEngine, Find, Interpreter, Kubectl, Shell, Ssh, Wrapper, Xargs,
 };
 

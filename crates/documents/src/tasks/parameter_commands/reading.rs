@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use escapement_domain::braces;
 
 use super::is_code_variable;
-use super::programs::{Kind, Program, lists, name_of};
+use super::programs::{Program, ProgramKind, lists, name_of};
 
 /// Names under which a program opens its standard input.
 const INPUT_NAMES: [&str; 4] = ["-", "/dev/stdin", "/dev/fd/0", "/proc/self/fd/0"];
@@ -77,11 +77,11 @@ impl Reading {
         };
         let subcommand = (start..words.len()).find(|at| matches!(words[*at], "run" | "exec" | "create"));
         match program.kind {
-            Kind::Shell => self.interpreter(words, program, options, 1)?,
-            Kind::Interpreter(operands) => self.interpreter(words, program, options, operands)?,
-            Kind::Wrapper(_) | Kind::Xargs => {
+            ProgramKind::Shell => self.interpreter(words, program, options, 1)?,
+            ProgramKind::Interpreter(operands) => self.interpreter(words, program, options, operands)?,
+            ProgramKind::Wrapper(_) | ProgramKind::Xargs => {
                 self.options(words, program, &mut options)?;
-                if program.kind == Kind::Wrapper(1) {
+                if program.kind == ProgramKind::Wrapper(1) {
                     options.next += 1;
                     self.options(words, program, &mut options)?;
                 }
@@ -91,9 +91,9 @@ impl Reading {
                     options.next += 1;
                 }
                 self.wrapped(words, &options)?;
-                self.runs_input |= program.kind == Kind::Xargs && self.data_from > words.len();
+                self.runs_input |= program.kind == ProgramKind::Xargs && self.data_from > words.len();
             }
-            Kind::ContainerEngine => {
+            ProgramKind::ContainerEngine => {
                 let Some(subcommand) = subcommand else {
                     self.other_program(words, start);
                     return Some(());
@@ -108,13 +108,13 @@ impl Reading {
                     self.wrapped(words, &options)?;
                 }
             }
-            Kind::Kubectl => {
+            ProgramKind::Kubectl => {
                 match subcommand.and_then(|from| (from..words.len()).find(|at| words[*at] == "--")) {
                     Some(separator) => self.command(words, separator + 1),
                     None => self.other_program(words, start),
                 }
             }
-            Kind::Find => {
+            ProgramKind::Find => {
                 let is_command =
                     |at: &usize| matches!(words[*at - 1], "-exec" | "-execdir" | "-ok" | "-okdir");
                 let mut command_end = start;
@@ -139,7 +139,7 @@ impl Reading {
                 }
                 self.data_from = NOWHERE;
             }
-            Kind::Ssh => {
+            ProgramKind::Ssh => {
                 self.options(words, program, &mut options)?;
                 options.next += 1;
                 self.options(words, program, &mut options)?;
@@ -149,12 +149,12 @@ impl Reading {
                 self.earlier_data.clear();
                 self.data_from = NOWHERE;
             }
-            Kind::CodeInArguments => {
+            ProgramKind::CodeInArguments => {
                 self.data_from = NOWHERE;
                 self.runs_input |=
                     words[start..].iter().any(|word| INPUT_NAMES.iter().any(|name| word.ends_with(name)));
             }
-            Kind::CodeAnywhere => return None,
+            ProgramKind::CodeAnywhere => return None,
         }
         Some(())
     }
@@ -170,7 +170,7 @@ impl Reading {
             let is_followed_by_option = words.get(at + 1).is_some_and(|next| next.starts_with('-'));
             let is_introduced = matches!(words[at - 1], "--" | "run" | "exec");
             let is_interpreter =
-                |program: &Program| matches!(program.kind, Kind::Shell | Kind::Interpreter(_));
+                |program: &Program| matches!(program.kind, ProgramKind::Shell | ProgramKind::Interpreter(_));
             let is_option_value = words[at - 1].starts_with("--")
                 && words.get(at + 1).is_some_and(|next| next.starts_with("--"));
             let known = Program::find(words[*at]).filter(|_| !words[*at].starts_with('-'));
@@ -216,7 +216,7 @@ impl Reading {
 
     /// Advances to the next operand. Returns `None` at an unknown option.
     fn options(&mut self, words: &[&str], program: &Program, options: &mut Options) -> Option<()> {
-        let is_shell = program.kind == Kind::Shell;
+        let is_shell = program.kind == ProgramKind::Shell;
         while let Some(&word) =
             words.get(options.next).filter(|_| !options.are_ended && !options.is_code_last)
         {
@@ -263,7 +263,7 @@ impl Reading {
     ) -> Option<bool> {
         options.has_unsafe_word |= lists(program.unsafe_words, name);
         if lists(program.flags, name) {
-            options.runs_input |= program.kind == Kind::Shell && name == "-s";
+            options.runs_input |= program.kind == ProgramKind::Shell && name == "-s";
             return Some(false);
         }
         let is_code = lists(program.code, name);
@@ -272,7 +272,7 @@ impl Reading {
         }
         let argument = if rest.is_empty() { *words.get(options.next)? } else { rest };
         if rest.is_empty() {
-            if program.kind == Kind::ContainerEngine && matches!(name, "-e" | "--env") {
+            if program.kind == ProgramKind::ContainerEngine && matches!(name, "-e" | "--env") {
                 self.assignment(words, options.next);
             }
             options.next += 1;

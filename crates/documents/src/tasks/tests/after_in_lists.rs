@@ -2,7 +2,7 @@
 
 use escapement_domain::identifier::TaskId;
 use escapement_domain::task::definition::Overlap;
-use escapement_domain::task::rules::Rules;
+use escapement_domain::task::rules::SchedulingRules;
 
 use super::*;
 
@@ -20,7 +20,9 @@ fn it_is_stored_and_printed_and_queues_by_default() {
     task["parameters"] =
         json!({ "rows": { "from": format!("/tasks/{}/result/rows", TaskId(1)), "default": 0 } });
     let stored = accepted(&task);
-    assert!(Rules::of(&stored).after.is_some_and(|after| after.is_listed && after.tasks == [TaskId(1)]));
+    assert!(
+        SchedulingRules::of(&stored).after.is_some_and(|after| after.is_listed && after.tasks == [TaskId(1)])
+    );
     assert_eq!(stored.overlap, Overlap::QueueAll);
     assert_eq!(accepted(&definition_json(&stored)), stored);
 

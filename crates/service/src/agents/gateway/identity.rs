@@ -10,7 +10,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::command::{Programs, Request, WorkerCapabilities};
 use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::record::Hash;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::response::Rejection;
 use escapement_executor::InputArtifact;
 use escapement_formats::json::{self, Node, ValidationError};
@@ -95,7 +95,7 @@ impl AuthenticatedAgent {
     }
 
     /// Whether the key is still that of the agent. A revoked agent's name may be reused with another key.
-    pub(super) fn is_current(&self, replica: &Replica) -> bool {
+    pub(super) fn is_current(&self, replica: &ClusterState) -> bool {
         replica.agents().get(&self.id).is_some_and(|agent| !agent.is_revoked && agent.key == self.key)
     }
 }
@@ -140,7 +140,7 @@ impl<'a> AgentService<'a> {
     /// [`AgentRejection::NoSuchAgent`] only if an up-to-date state does not know the key, because an agent then stops.
     #[boxed('a)]
     pub async fn authenticate(self, key: &AgentKey) -> Result<AuthenticatedAgent, ServiceError> {
-        let find = |replica: &Replica| {
+        let find = |replica: &ClusterState| {
             let id = (replica.tenant_number(&key.tenant)?, key.name.as_str().into());
             Some(AuthenticatedAgent { id, key: Some(key.digest()) }).filter(|agent| agent.is_current(replica))
         };
@@ -160,7 +160,7 @@ impl<'a> AgentService<'a> {
     /// Looks an agent up, and repeats that after a read barrier if this node does not know it.
     pub(super) async fn find_agent(
         self,
-        find: impl Fn(&Replica) -> Option<AuthenticatedAgent>,
+        find: impl Fn(&ClusterState) -> Option<AuthenticatedAgent>,
     ) -> Result<AuthenticatedAgent, ServiceError> {
         if let Some(agent) = self.deps.machine.read(&find) {
             return Ok(agent);

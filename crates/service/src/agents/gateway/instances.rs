@@ -11,7 +11,7 @@ use escapement_domain::codec::Since;
 use escapement_domain::execution::state::Execution;
 use escapement_domain::limits::AGENT_CHANGES_PER_COMMAND_MAX;
 use escapement_domain::planted::Bug;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::timestamp::{Span, Timestamp};
 
 use super::batches::BatchPart;
@@ -37,7 +37,7 @@ fn request(request: InstanceRequest) -> AgentRequest {
 
 /// The next step of a timeout, and the earliest time for it.
 fn timeout_step(
-    replica: &Replica,
+    replica: &ClusterState,
     (execution, token): AttemptId,
 ) -> Option<(&Execution, Acceptance, Timestamp)> {
     let open =
@@ -53,23 +53,23 @@ fn timeout_step(
 }
 
 impl InstanceExchange<'_> {
-    fn standing(&self, replica: &Replica) -> Option<(Standing, u64)> {
+    fn standing(&self, replica: &ClusterState) -> Option<(Standing, u64)> {
         Some(replica.standing_of(self.agent, self.report.as_ref()?.instance.id))
     }
 
-    fn has_changes(&self, replica: &Replica, now: Timestamp) -> bool {
+    fn has_changes(&self, replica: &ClusterState, now: Timestamp) -> bool {
         !replica.instance_changes(self.agent, self.report.as_ref(), now).is_empty()
     }
 
     /// The sender's admission, if it does not get the agent's attempts and loans.
-    pub(super) fn refusal(&self, replica: &Replica) -> Option<Admission> {
+    pub(super) fn refusal(&self, replica: &ClusterState) -> Option<Admission> {
         let (standing, probe) = self.standing(replica)?;
         (!matches!(standing, Standing::Untracked | Standing::Current))
             .then(|| Admission::new(standing, probe, None))
     }
 
     /// The requests that accept attempts and enforce timeouts.
-    pub(super) fn requests(&self, replica: &Replica, now: Timestamp) -> Vec<AgentRequest> {
+    pub(super) fn requests(&self, replica: &ClusterState, now: Timestamp) -> Vec<AgentRequest> {
         let is_current = matches!(self.standing(replica), Some((Standing::Current, _)));
         let Some(report) = self.report.as_ref().filter(|_| is_current) else { return Vec::new() };
         let is_due = |(id, is_asked): &(AttemptId, bool)| match timeout_step(replica, *id) {
@@ -88,13 +88,13 @@ impl InstanceExchange<'_> {
     }
 
     /// How long the request may be held, so that the next one arrives when a timeout is due.
-    pub(super) fn wait_max(&self, replica: &Replica, now: Timestamp) -> Option<Span> {
+    pub(super) fn wait_max(&self, replica: &ClusterState, now: Timestamp) -> Option<Span> {
         let due = self.running.iter().filter_map(|(id, _)| Some(timeout_step(replica, *id)?.2)).min()?;
         Some(due.since(now).max(RECHECK_DELAY_MIN))
     }
 
     /// Whether the sender must learn of a probe or of an overdue attempt, or report again.
-    pub(super) fn has_news(&self, replica: &Replica, now: Timestamp) -> bool {
+    pub(super) fn has_news(&self, replica: &ClusterState, now: Timestamp) -> bool {
         let has_probe =
             self.standing(replica).map(|(_, probe)| probe) != self.report.as_ref().map(|it| it.probe);
         let is_overdue = |(id, is_asked): &(AttemptId, bool)| {
@@ -107,7 +107,7 @@ impl InstanceExchange<'_> {
     /// accepted are marked like lent ones, so that every release reports them as lost unless it has them.
     pub(super) fn admit(
         &self,
-        replica: &Replica,
+        replica: &ClusterState,
         attempts: &mut [Assignment],
         listed: &Listed,
         now: Option<Timestamp>,

@@ -12,7 +12,7 @@ use escapement_domain::codec::{self, Since};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::identifier::TaskId;
 use escapement_domain::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX};
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::run_values::RunValues;
 use escapement_domain::task::definition::Overlap;
 use escapement_domain::task::plan::{Timetable, TimetableError};
@@ -57,7 +57,7 @@ impl<'a> LoanExchange<'a> {
     }
 
     /// The requests that record the agent's outcomes and returns, and keep its loans long enough.
-    pub(super) fn requests(&mut self, replica: &Replica, now: Timestamp) -> Vec<AgentRequest> {
+    pub(super) fn requests(&mut self, replica: &ClusterState, now: Timestamp) -> Vec<AgentRequest> {
         let mut changes = self.reported_changes(replica, now);
         let wanted: Vec<&Task> = self.wanted(replica, now).take(CHANGES_PER_REQUEST_MAX).collect();
         for task in wanted {
@@ -74,7 +74,7 @@ impl<'a> LoanExchange<'a> {
         changes.into_iter().map(request).collect()
     }
 
-    fn reported_changes(&mut self, replica: &Replica, now: Timestamp) -> Vec<(TaskId, LoanChange)> {
+    fn reported_changes(&mut self, replica: &ClusterState, now: Timestamp) -> Vec<(TaskId, LoanChange)> {
         let (mut changes, mut outcomes_left, mut returns_left) =
             (Vec::new(), LENT_OUTCOMES_PER_REQUEST_MAX, CHANGES_PER_REQUEST_MAX);
         // The agent repeats whatever does not fit.
@@ -107,27 +107,27 @@ impl<'a> LoanExchange<'a> {
         changes
     }
 
-    fn wanted<'r>(&self, replica: &'r Replica, now: Timestamp) -> impl Iterator<Item = &'r Task> {
+    fn wanted<'r>(&self, replica: &'r ClusterState, now: Timestamp) -> impl Iterator<Item = &'r Task> {
         let untried = replica.offline_tasks_of(self.agent).filter(|task| !self.tried.contains(&task.id));
         untried.filter(move |task| self.has_terms(replica, task) && replica.wants_loan(task, now))
     }
 
     /// Whether the agent has all the terms of a task's loan. Until then, the loan is not extended: only its terms name the
     /// occurrence after its end, which the host must know of if the loan runs out and the cluster handles that one.
-    fn has_terms(&self, replica: &Replica, task: &Task) -> bool {
+    fn has_terms(&self, replica: &ClusterState, task: &Task) -> bool {
         replica
             .loan_of(task)
             .is_none_or(|(_, loan)| self.report_of(task.id, loan).is_some_and(|it| it.until >= loan.until))
     }
 
     /// The tasks whose records may bring news.
-    pub(super) fn tasks<'r>(&self, replica: &'r Replica) -> impl Iterator<Item = TaskId> + use<'r> {
+    pub(super) fn tasks<'r>(&self, replica: &'r ClusterState) -> impl Iterator<Item = TaskId> + use<'r> {
         let lent = replica.loans_of(self.agent).map(|(task, _)| task);
         lent.chain(replica.offline_tasks_of(self.agent).map(|task| task.id))
     }
 
     /// Whether a loan differs from what the agent knows, or its next request would be lent more.
-    pub(super) fn has_news(&self, replica: &Replica, now: Timestamp) -> bool {
+    pub(super) fn has_news(&self, replica: &ClusterState, now: Timestamp) -> bool {
         let is_known = |(task, loan): (TaskId, &Loan)| {
             self.report_of(task, loan)
                 .is_some_and(|it| it.until >= loan.until && it.is_recalled == loan.recalled_at.is_some())
@@ -142,7 +142,7 @@ impl<'a> LoanExchange<'a> {
     }
 
     /// The agent's loans, with as many of the terms that it lacks as fit.
-    pub(super) fn assignments(&self, replica: &Replica, site: &str) -> Vec<LoanAssignment> {
+    pub(super) fn assignments(&self, replica: &ClusterState, site: &str) -> Vec<LoanAssignment> {
         let site = super::orders::knows_run_values(replica, self.agent).then_some(site);
         let (mut assignments, mut bytes) = (Vec::new(), 0);
         for (task, loan) in replica.loans_of(self.agent) {
@@ -171,7 +171,7 @@ impl<'a> LoanExchange<'a> {
 }
 
 /// The next step in ending a loan whose next occurrence was decided early. The cluster then fires it at its time.
-fn take_back_early(replica: &Replica, task: &Task, report: &LoanReport) -> Option<LoanChange> {
+fn take_back_early(replica: &ClusterState, task: &Task, report: &LoanReport) -> Option<LoanChange> {
     let (host, loan) = replica.loan_of(task).filter(|(_, open)| open.id == report.loan)?;
     let Some(through) = loan.recalled_at else {
         tracing::warn!(%host, task = %task.id, "recalling a loan: its host's clock was ahead, so occurrences may have run early");
@@ -186,7 +186,7 @@ fn planned<T>(task: &Task, plan: Result<T, TimetableError>) -> Option<T> {
 }
 
 /// The order of a loan's occurrences. It never has secrets, whatever the action refers to.
-fn order(replica: &Replica, task: &Task, loan: &Loan, site: Option<&str>) -> Option<EncodedOrder> {
+fn order(replica: &ClusterState, task: &Task, loan: &Loan, site: Option<&str>) -> Option<EncodedOrder> {
     let definition = task.definition.open_definition().ok().filter(|_| task.version == loan.task_version)?;
     let mut order = Order {
         tenant: replica.tenant_name(task.tenant)?.to_string(),

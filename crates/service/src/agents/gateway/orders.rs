@@ -9,7 +9,7 @@ use escapement_domain::agent::{AgentId, SCRIPTS_FACT, agent_id};
 use escapement_domain::codec;
 use escapement_domain::execution::failure::{Failure, FailureClass};
 use escapement_domain::execution::state::Holder;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_security::{Reference, references};
 
 use crate::agents::AgentService;
@@ -25,7 +25,7 @@ const ID_TOKENS_MAX: usize = 32;
 /// Values by name or audience, or why one is missing.
 type Resolved = BTreeMap<String, Result<String, String>>;
 
-pub(super) fn knows_run_values(replica: &Replica, agent: &AgentId) -> bool {
+pub(super) fn knows_run_values(replica: &ClusterState, agent: &AgentId) -> bool {
     replica.agents().get(agent).is_some_and(|agent| agent.report.facts.contains_key(SCRIPTS_FACT))
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::output::CapturedOutput;
 use escapement_domain::agent::AgentRequest;
 use escapement_domain::capability::Capability;
@@ -17,7 +17,7 @@ use super::batches::BatchPart;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the node does.
-pub(super) async fn record(gateway: Arc<Gateway>, machine: Arc<Machine>, output: Arc<CapturedOutput>) {
+pub(super) async fn record(gateway: Arc<Gateway>, machine: Arc<LocalReplica>, output: Arc<CapturedOutput>) {
     loop {
         let reports = output.take_progress().await;
         if machine.supports(Capability::OutputProgress) {

@@ -23,7 +23,7 @@ use escapement_domain::execution::progress;
 use escapement_domain::execution::state::Occurrence;
 use escapement_domain::identifier::NodeId;
 use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::task::definition::Overlap;
 use escapement_domain::timestamp::{Span, Timestamp};
 
@@ -84,7 +84,7 @@ impl<'a> AgentService<'a> {
     /// should try again, on another node if it can.
     #[boxed('a)]
     pub async fn sync(self, agent: AgentId, request: SyncRequest) -> Result<SyncResponse, ServiceError> {
-        let find = |replica: &Replica| {
+        let find = |replica: &ClusterState| {
             let known = replica.agents().get(&agent).filter(|known| !known.is_revoked)?;
             Some(AuthenticatedAgent { id: agent.clone(), key: known.key })
         };
@@ -272,7 +272,7 @@ impl<'a> AgentService<'a> {
             tokio::time::timeout(WRITE_TIMEOUT, output.written()).await.map_err(|_| ServiceError::Busy)?;
         }
         if let Some(AgentEnd::Finished(result)) = &mut end {
-            let format = self.deps.machine.read(Replica::format);
+            let format = self.deps.machine.read(ClusterState::format);
             result.drop_links_unless_known_in(format);
             result.set_error_line(upload.output.as_ref().and_then(UploadedOutput::error_line), format);
         }
@@ -411,7 +411,7 @@ fn response(node: NodeId, News { attempts, loans, admission, .. }: News) -> Sync
 }
 
 /// The attempts that an agent holds, without positions and orders.
-fn assignments(replica: &Replica, agent: &AgentId, given_up: &[AttemptId]) -> Vec<Assignment> {
+fn assignments(replica: &ClusterState, agent: &AgentId, given_up: &[AttemptId]) -> Vec<Assignment> {
     let all = replica.attempts_of(agent).filter_map(|open| {
         // A backfill has its own concurrency.
         let is_exclusive = open.rules.offline.is_some()

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use escapement_actors::machine::{Applied, Machine};
+use escapement_actors::machine::{Applied, LocalReplica};
 use escapement_actors::output::{CapturedOutput, UploadedOutput};
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, OutputChunk, OutputStream};
 use escapement_domain::agent::protocol::{AttemptId, Chunk, Position, Stream};
@@ -30,7 +30,11 @@ impl Uploads {
     }
 
     /// Returns an attempt's upload, or `None` if the attempt has ended.
-    pub(super) fn open(&self, machine: &Machine, id: AttemptId) -> Option<Arc<tokio::sync::Mutex<Upload>>> {
+    pub(super) fn open(
+        &self,
+        machine: &LocalReplica,
+        id: AttemptId,
+    ) -> Option<Arc<tokio::sync::Mutex<Upload>>> {
         // While the state is read the attempt cannot end, so its last record will find the entry.
         machine.read(|replica| {
             replica.execution(id.0)?.grant().filter(|grant| grant.token == id.1)?;
@@ -39,7 +43,7 @@ impl Uploads {
     }
 
     /// Drops the uploads of the attempts that an entry has ended, or handed over to another shard.
-    pub(super) fn forget_ended(&self, machine: &Machine, applied: &Applied) {
+    pub(super) fn forget_ended(&self, machine: &LocalReplica, applied: &Applied) {
         let mut candidates: Vec<AttemptId> = {
             let uploads = self.0.lock();
             let is_move = || applied.records.iter().any(|record| matches!(record.event, Event::Shard(..)));

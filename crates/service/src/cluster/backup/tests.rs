@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 
 use escapement_actors::event_log::{BaseChain, BaseHeader, EventLog, NewBase};
-use escapement_audit::backup::format::{Kind, Writer};
+use escapement_audit::backup::format::{SectionKind, Writer};
 use escapement_audit::backup::*;
 use escapement_domain::command::Programs;
 use escapement_domain::identifier::TenantId;
@@ -118,17 +118,19 @@ async fn events_that_do_not_lead_to_the_state_are_reported() {
     let other = open(&other).expect("whole");
     let mut bytes = Vec::new();
     let mut writer = Writer::begin(&mut bytes).expect("memory");
-    writer.section(Kind::Manifest, &[one.manifest().to_json().to_string().as_bytes()]).expect("memory");
+    writer
+        .section(SectionKind::Manifest, &[one.manifest().to_json().to_string().as_bytes()])
+        .expect("memory");
     let mut state = Vec::new();
     one.state().expect("intact").freeze().write_to(&mut state).expect("memory");
-    writer.section(Kind::State, &[&state]).expect("memory");
+    writer.section(SectionKind::State, &[&state]).expect("memory");
     for tenant in other.tenants() {
         let blocks = other.blocks_after(tenant, 0, u64::MAX, usize::MAX).expect("intact");
         writer
-            .section(Kind::Events, &[&tenant.0.to_be_bytes(), &1_u64.to_be_bytes(), &blocks[0]])
+            .section(SectionKind::Events, &[&tenant.0.to_be_bytes(), &1_u64.to_be_bytes(), &blocks[0]])
             .expect("memory");
     }
-    writer.section(Kind::End, &[]).expect("memory");
+    writer.section(SectionKind::End, &[]).expect("memory");
     let error = open(&bytes).expect("every checksum fits").verify(&mut |_, _| {}).expect_err("two histories");
     assert!(error.to_string().contains(": its hash is "), "{error}");
 }

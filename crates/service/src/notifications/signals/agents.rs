@@ -7,7 +7,7 @@ use escapement_domain::agent::instance::InstanceFact;
 use escapement_domain::codec::Since;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::incident::{Detail, Kind, Subject};
+use escapement_domain::incident::{Detail, IncidentKind, Subject};
 use escapement_domain::lease::LeaseEvent;
 use escapement_domain::record::Record;
 
@@ -32,13 +32,13 @@ pub(super) const EVENT_TYPES: [&str; 14] = [
 ];
 
 fn of_attempt(task: TaskId, execution: ExecutionId) -> Subject {
-    Subject { part: execution.to_string().into(), ..Subject::of_task(task, Kind::Unreachable(Since)) }
+    Subject { part: execution.to_string().into(), ..Subject::of_task(task, IncidentKind::Unreachable(Since)) }
 }
 
 impl Translator<'_> {
     pub(super) fn read_agent(&mut self, record: &Record, event: &AgentEvent) {
         let named = |name: &Arc<str>| Detail { name: name.clone(), ..self.detail(record) };
-        let of_agent = |name: &Arc<str>| Subject::named(Kind::Agent(Since), name.clone());
+        let of_agent = |name: &Arc<str>| Subject::named(IncidentKind::Agent(Since), name.clone());
         let (subject, detail, is_start) = match event {
             AgentEvent::Connection { name, is_online } => (of_agent(name), named(name), !is_online),
             AgentEvent::Revoked { name } => {
@@ -48,9 +48,9 @@ impl Translator<'_> {
             }
             AgentEvent::Instance { name, fact, .. } => {
                 let (kind, is_start) = match fact {
-                    InstanceFact::Duplicated(_) => (Kind::Duplicate(Since), true),
-                    InstanceFact::Unique => (Kind::Duplicate(Since), false),
-                    InstanceFact::Obstacle(obstacle) => (Kind::Blocked(Since), obstacle.is_some()),
+                    InstanceFact::Duplicated(_) => (IncidentKind::Duplicate(Since), true),
+                    InstanceFact::Unique => (IncidentKind::Duplicate(Since), false),
+                    InstanceFact::Obstacle(obstacle) => (IncidentKind::Blocked(Since), obstacle.is_some()),
                     InstanceFact::Started(None) => return self.clear_instance_incidents(record, name),
                     _ => return,
                 };
@@ -101,7 +101,7 @@ impl Translator<'_> {
 
     /// An agent that is revoked or downgraded no longer reports on its instances.
     fn clear_instance_incidents(&mut self, record: &Record, name: &Arc<str>) {
-        for kind in [Kind::Duplicate(Since), Kind::Blocked(Since)] {
+        for kind in [IncidentKind::Duplicate(Since), IncidentKind::Blocked(Since)] {
             let subject = Subject::named(kind, name.clone());
             if self.has_incident(&subject) {
                 let detail = Detail { name: name.clone(), ..self.detail(record) };
@@ -136,7 +136,7 @@ impl Translator<'_> {
         let Some(task) = record.event.task().filter(|_| record.event.execution().is_some()) else {
             return false;
         };
-        let subject = Subject::of_task(task, Kind::Declined(Since));
+        let subject = Subject::of_task(task, IncidentKind::Declined(Since));
         if let Some((LeaseEvent::Declined(_), ..)) = record.event.lease_event() {
             self.read_condition(record, subject, self.detail(record), true);
             return true;

@@ -3,7 +3,7 @@
 //! Invariants: an extra run never ends the incident of a regular one. It opens one only if its task runs on demand.
 
 use escapement_domain::execution::state::Status;
-use escapement_domain::incident::{Kind, Subject};
+use escapement_domain::incident::{IncidentKind, Subject};
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
 
@@ -17,8 +17,10 @@ impl Translator<'_> {
     /// Whether a problem is that of an extra run that says nothing about its task.
     pub(super) fn is_about_ignored_run(&self, subject: &Subject, record: &Record) -> bool {
         let tasks = self.service.task_service();
-        matches!(subject.kind, Kind::Failure | Kind::Missed | Kind::Overdue | Kind::Late)
-            && record.event.execution().is_some_and(|id| tasks.ignores_run_with_id(record.header.tenant, id))
+        matches!(
+            subject.kind,
+            IncidentKind::Failure | IncidentKind::Missed | IncidentKind::Overdue | IncidentKind::Late
+        ) && record.event.execution().is_some_and(|id| tasks.ignores_run_with_id(record.header.tenant, id))
     }
 
     /// Whether a run may end an incident: it is regular, or the incident is only about extra runs.
@@ -36,7 +38,7 @@ impl Translator<'_> {
         if executions.execution(self.caller, latest).await.is_ok_and(|row| row.role().is_regular()) {
             return false;
         }
-        if subject.kind != Kind::Failure {
+        if subject.kind != IncidentKind::Failure {
             return true;
         }
 

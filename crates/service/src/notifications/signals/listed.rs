@@ -14,7 +14,7 @@ use escapement_domain::capability::Capability;
 use escapement_domain::codec::Since;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::{Detail, Incident, Kind, Signal, Subject};
+use escapement_domain::incident::{Detail, Incident, IncidentKind, Signal, Subject};
 use escapement_domain::ledger::Entry;
 use escapement_domain::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
 use escapement_domain::record::Record;
@@ -99,10 +99,14 @@ impl Counterpart {
 }
 
 /// Whether only the list opens incidents of a kind.
-fn has_no_event(kind: Kind) -> bool {
+fn has_no_event(kind: IncidentKind) -> bool {
     matches!(
         kind,
-        Kind::Waiting(_) | Kind::Stopped(_) | Kind::Cancelled(_) | Kind::LeftOut(_) | Kind::Expiring(_)
+        IncidentKind::Waiting(_)
+            | IncidentKind::Stopped(_)
+            | IncidentKind::Cancelled(_)
+            | IncidentKind::LeftOut(_)
+            | IncidentKind::Expiring(_)
     )
 }
 
@@ -110,8 +114,8 @@ fn has_no_event(kind: Kind) -> bool {
 /// node's silence from its election.
 fn follows_list(subject: &Subject) -> bool {
     match subject.kind {
-        Kind::Late | Kind::Breaker | Kind::Queue => false,
-        Kind::Agent(_) => !is_node_host(&subject.name),
+        IncidentKind::Late | IncidentKind::Breaker | IncidentKind::Queue => false,
+        IncidentKind::Agent(_) => !is_node_host(&subject.name),
         _ => true,
     }
 }
@@ -194,58 +198,62 @@ impl Translator<'_> {
         let mut others = Vec::new();
         let (event, subject) = match problem.kind {
             ProblemKind::Host => match problem.key.split_once(' ')?.0 {
-                "blocked" => ("AgentBlocked", named(Kind::Blocked(Since))),
-                "duplicate" => ("AgentDuplicated", named(Kind::Duplicate(Since))),
-                _ => ("AgentOffline", named(Kind::Agent(Since))),
+                "blocked" => ("AgentBlocked", named(IncidentKind::Blocked(Since))),
+                "duplicate" => ("AgentDuplicated", named(IncidentKind::Duplicate(Since))),
+                _ => ("AgentOffline", named(IncidentKind::Agent(Since))),
             },
             ProblemKind::Unreachable => {
-                let subject = Subject { part: execution, ..of_task(Kind::Unreachable(Since))? };
+                let subject = Subject { part: execution, ..of_task(IncidentKind::Unreachable(Since))? };
                 others = with_any_part(&subject);
                 ("AttemptUnreachable", subject)
             }
-            ProblemKind::Memory => ("MemoryHigh", named(Kind::Memory(Since))),
-            ProblemKind::Shard => ("ShardUnconfirmed", named(Kind::Shard(Since))),
+            ProblemKind::Memory => ("MemoryHigh", named(IncidentKind::Memory(Since))),
+            ProblemKind::Shard => ("ShardUnconfirmed", named(IncidentKind::Shard(Since))),
             // `ApiKeysSuspended` reports all keys of one cause in a single message.
             ProblemKind::Suspended => return None,
-            ProblemKind::Declined => ("TaskDeclined", of_task(Kind::Declined(Since))?),
-            ProblemKind::Waiting => (WAITING, keyed(Kind::Waiting(Since))),
+            ProblemKind::Declined => ("TaskDeclined", of_task(IncidentKind::Declined(Since))?),
+            ProblemKind::Waiting => (WAITING, keyed(IncidentKind::Waiting(Since))),
             ProblemKind::Blocked => match problem.key.parse::<TaskId>() {
                 Ok(task) => {
                     if self.is_paused_by_failures(task) {
-                        others = vec![of_task(Kind::Failure)?, of_task(Kind::Missed)?];
+                        others = vec![of_task(IncidentKind::Failure)?, of_task(IncidentKind::Missed)?];
                     }
-                    (STOPPED, of_task(Kind::Stopped(Since))?)
+                    (STOPPED, of_task(IncidentKind::Stopped(Since))?)
                 }
-                Err(_) => (STOPPED, keyed(Kind::Stopped(Since))),
+                Err(_) => (STOPPED, keyed(IncidentKind::Stopped(Since))),
             },
             ProblemKind::Failed => {
-                others.push(of_task(Kind::Missed)?);
-                (self.failure_event(problem), of_task(Kind::Failure)?)
+                others.push(of_task(IncidentKind::Missed)?);
+                (self.failure_event(problem), of_task(IncidentKind::Failure)?)
             }
             ProblemKind::Missing => {
-                others.push(of_task(Kind::Failure)?);
-                (MISSED, of_task(Kind::Missed)?)
+                others.push(of_task(IncidentKind::Failure)?);
+                (MISSED, of_task(IncidentKind::Missed)?)
             }
-            ProblemKind::Overdue => (OVERDUE, of_task(Kind::Overdue)?),
+            ProblemKind::Overdue => (OVERDUE, of_task(IncidentKind::Overdue)?),
             ProblemKind::Cancelled => {
-                others.push(of_task(Kind::Missed)?);
-                (DROPPED, of_task(Kind::Cancelled(Since))?)
+                others.push(of_task(IncidentKind::Missed)?);
+                (DROPPED, of_task(IncidentKind::Cancelled(Since))?)
             }
-            ProblemKind::LeftOut => (LEFT_OUT, of_task(Kind::LeftOut(Since))?),
+            ProblemKind::LeftOut => (LEFT_OUT, of_task(IncidentKind::LeftOut(Since))?),
             ProblemKind::Alert => (
                 ALERT,
-                Subject { task: problem.tasks.first().copied(), part: execution, ..named(Kind::Alert) },
+                Subject {
+                    task: problem.tasks.first().copied(),
+                    part: execution,
+                    ..named(IncidentKind::Alert)
+                },
             ),
             ProblemKind::Destination => {
                 // Without a destination in its key, the problem is that of all channels.
                 let part = problem.key.strip_prefix(&problem.subject)?.trim_start().into();
-                let subject = Subject { part, ..named(Kind::Destination) };
+                let subject = Subject { part, ..named(IncidentKind::Destination) };
                 if subject.part.is_empty() {
                     others = with_any_part(&subject);
                 }
                 (DESTINATION_FAILING, subject)
             }
-            ProblemKind::Expiring => (EXPIRING, keyed(Kind::Expiring(Since))),
+            ProblemKind::Expiring => (EXPIRING, keyed(IncidentKind::Expiring(Since))),
         };
         Some(Counterpart { event, subject, others })
     }
@@ -286,11 +294,12 @@ impl Translator<'_> {
             ProblemKind::Destination => self.reports_destinations(),
             _ => self.rule.notifies_on(event),
         };
-        let is_early =
-            subject.kind == Kind::Overdue && self.service.now().since(problem.since) < OVERDUE_EVENT_WAIT;
+        let is_early = subject.kind == IncidentKind::Overdue
+            && self.service.now().since(problem.since) < OVERDUE_EVENT_WAIT;
         // A notification cannot report that all of its own channels fail.
-        let is_own =
-            subject.kind == Kind::Destination && subject.part.is_empty() && *subject.name == *self.name;
+        let is_own = subject.kind == IncidentKind::Destination
+            && subject.part.is_empty()
+            && *subject.name == *self.name;
 
         is_selected
             && !is_early
@@ -348,12 +357,14 @@ impl Translator<'_> {
     ) -> bool {
         match subject.kind {
             // The success of a job is being held, and will close it.
-            Kind::Failure if self.tracker.recovery_at(subject).is_some() => true,
-            Kind::Failure | Kind::Missed => !is_resolved && self.has_partial_success(subject, open).await,
+            IncidentKind::Failure if self.tracker.recovery_at(subject).is_some() => true,
+            IncidentKind::Failure | IncidentKind::Missed => {
+                !is_resolved && self.has_partial_success(subject, open).await
+            }
             // The list has a deadline only once it has passed, and only until the run fails.
-            Kind::Overdue => {
+            IncidentKind::Overdue => {
                 let is_open = |id| self.service.deps.machine.read(|replica| replica.execution(id).is_some());
-                backed.contains(&Subject { kind: Kind::Failure, ..subject.clone() })
+                backed.contains(&Subject { kind: IncidentKind::Failure, ..subject.clone() })
                     || open.detail.execution.map_or(!is_resolved, is_open)
             }
             _ => false,
@@ -361,7 +372,8 @@ impl Translator<'_> {
     }
 
     fn closing(&self, subject: &Subject, listing: &Listing, resolution: Option<&Record>) -> Signal {
-        let is_work = matches!(subject.kind, Kind::Failure | Kind::Missed | Kind::Overdue);
+        let is_work =
+            matches!(subject.kind, IncidentKind::Failure | IncidentKind::Missed | IncidentKind::Overdue);
         let is_recovered =
             |problem: &Problem| problem.is_recovered && problem.tasks.first() == subject.task.as_ref();
         // The incident supplies the name.
@@ -379,7 +391,9 @@ impl Translator<'_> {
                 detail.event = RECOVERED.into()
             }
             // Another node may have opened it.
-            _ if subject.kind == Kind::Expiring(Since) && subject.name.starts_with("certificate ") => {
+            _ if subject.kind == IncidentKind::Expiring(Since)
+                && subject.name.starts_with("certificate ") =>
+            {
                 detail.reason =
                     "the leader's certificate is not running out; each node lists only its own".into();
             }
@@ -387,8 +401,8 @@ impl Translator<'_> {
         }
 
         let announce = match subject.kind {
-            Kind::Destination => true,
-            Kind::Alert => self.rule.notifies_on(ALERT_RESOLVED),
+            IncidentKind::Destination => true,
+            IncidentKind::Alert => self.rule.notifies_on(ALERT_RESOLVED),
             _ => self.rule.notifies_on(RECOVERED),
         };
         Signal::Clear { subject: subject.clone(), detail, announce }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use escapement_domain::counting::RunKind;
 use escapement_domain::execution::state::Status;
 use escapement_domain::identifier::ExecutionId;
-use escapement_domain::incident::{Incident, Kind, Signal, Subject};
+use escapement_domain::incident::{Incident, IncidentKind, Signal, Subject};
 use escapement_domain::record::Record;
 use escapement_domain::timestamp::Timestamp;
 
@@ -56,12 +56,12 @@ impl Translator<'_> {
         if !self.may_end(subject, run, now).await {
             return true;
         }
-        if !matches!(subject.kind, Kind::Failure | Kind::Missed) {
+        if !matches!(subject.kind, IncidentKind::Failure | IncidentKind::Missed) {
             return false;
         }
 
         let tests = self.service.test_result_service();
-        if subject.kind == Kind::Failure
+        if subject.kind == IncidentKind::Failure
             && tests.may_have_results(self.caller, run)
             && tests.news(self.caller, run, TEST_RESULTS_TIMEOUT).await.is_some_and(|it| it.is_inconclusive)
         {
@@ -69,11 +69,12 @@ impl Translator<'_> {
         }
         // Among extra runs, a success on one host says nothing about the failure of another.
         if run.options().hosts.is_some() && run.role().kind != RunKind::Declared {
-            return subject.kind == Kind::Missed || self.have_all_recovered(subject, now).await != Some(true);
+            return subject.kind == IncidentKind::Missed
+                || self.have_all_recovered(subject, now).await != Some(true);
         }
 
         // In doubt the incident ends, because a large fleet may never be complete.
-        subject.kind == Kind::Failure
+        subject.kind == IncidentKind::Failure
             && self.skipped_hosts(run).await.is_some_and(|hosts| !hosts.is_empty())
             && self.have_all_recovered(subject, now).await == Some(false)
     }

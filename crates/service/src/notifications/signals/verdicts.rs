@@ -5,8 +5,8 @@
 use escapement_domain::event::{Event, PauseCause};
 use escapement_domain::execution::state::{CancelCause, Occurrence};
 use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::{Detail, Kind, Subject};
-use escapement_domain::ledger::{Cause, Entry, Outcome, Standing, Verdict};
+use escapement_domain::incident::{Detail, IncidentKind, Subject};
+use escapement_domain::ledger::{Cause, Entry, EntryOutcome, Standing, Verdict};
 use escapement_domain::record::Record;
 use escapement_domain::task::rules::Timing;
 use escapement_domain::timestamp::Timestamp;
@@ -44,7 +44,7 @@ impl Translator<'_> {
 
     pub(super) fn miss(&mut self, record: &Record, task: TaskId, reason: String) {
         let detail = Detail { event: MISSED.into(), reason: reason.into(), ..self.detail(record) };
-        self.problem(record, Subject::of_task(task, Kind::Missed), detail, true);
+        self.problem(record, Subject::of_task(task, IncidentKind::Missed), detail, true);
     }
 
     /// Reads a range of instants that did not fire. A pause that ends in a misfire, or the reverse, shows at its ends.
@@ -52,7 +52,7 @@ impl Translator<'_> {
         let [first, last] = ends.map(|at| self.entry(task, at));
         let opens_incident = |entry: &Entry| is_missing(entry) && entry.predecessor().is_none();
         if first.as_ref().is_some_and(opens_incident) || last.as_ref().is_none_or(opens_incident) {
-            self.problem(record, Subject::of_task(task, Kind::Missed), self.detail(record), true);
+            self.problem(record, Subject::of_task(task, IncidentKind::Missed), self.detail(record), true);
         }
     }
 
@@ -79,7 +79,7 @@ impl Translator<'_> {
         let cause = match own {
             Some(entry) if !is_missing(&entry) => None,
             Some(entry) if entry.predecessor().is_some() => Some(Cause::Predecessor),
-            Some(Entry { outcome: Outcome::NotRun(cause), .. }) => Some(cause),
+            Some(Entry { outcome: EntryOutcome::NotRun(cause), .. }) => Some(cause),
             None if is_scheduled && !is_listed => {
                 cause_in(&record.event).and_then(|cause| self.unless_tolerated(task, cause))
             }
@@ -89,7 +89,10 @@ impl Translator<'_> {
 
         // The list has an execution that gave up as a failure, which is no effect.
         let has_failed = !matches!(record.event, Event::TaskSkipped { .. } | Event::TaskCancelled { .. });
-        if has_failed || !may_be_effect(cause) || self.has_incident(&Subject::of_task(task, Kind::Missed)) {
+        if has_failed
+            || !may_be_effect(cause)
+            || self.has_incident(&Subject::of_task(task, IncidentKind::Missed))
+        {
             self.miss(record, task, cause.explanation().to_owned());
         }
         true
@@ -122,13 +125,15 @@ impl Translator<'_> {
         let Some(standing) = self.standing(task) else { return false };
         let now = success.header.at;
         match subject.kind {
-            Kind::Missed if self.is_paused_by_failures(task) => true,
-            Kind::Failure | Kind::Missed => {
+            IncidentKind::Missed if self.is_paused_by_failures(task) => true,
+            IncidentKind::Failure | IncidentKind::Missed => {
                 let run = self.service.deps.read_models.execution(success.header.tenant, id).ok().flatten();
                 let newest = standing.problem().filter(|entry| entry.at <= now && !standing.is_recovered);
                 newest.zip(run).is_some_and(|(entry, run)| run.scheduled_at < entry.at)
             }
-            Kind::Overdue => standing.overdue().and_then(Entry::deadline).is_some_and(|due| due <= now),
+            IncidentKind::Overdue => {
+                standing.overdue().and_then(Entry::deadline).is_some_and(|due| due <= now)
+            }
             _ => false,
         }
     }

@@ -1,7 +1,7 @@
 //! Hosts, alerts, destinations, and what runs out.
 
 use escapement_domain::alert::{AlertFinding, AlertRequest};
-use escapement_domain::incident::{IncidentRequest, Outcome};
+use escapement_domain::incident::{IncidentRequest, MessageOutcome};
 use escapement_domain::memory::{MemoryRequest, MemorySettings};
 use escapement_domain::notification::NotificationRequest;
 
@@ -89,7 +89,7 @@ async fn a_destination_is_listed_while_it_fails() {
     let input = notification(json::parse(text).expect("JSON")).expect("valid");
     notifications.put_notification(&scene.ada, "on-call", input).await.expect("saved");
 
-    let outcome = Outcome::Retrying("connection refused".into());
+    let outcome = MessageOutcome::Retrying("connection refused".into());
     let request = IncidentRequest::Report { destination: "0-webhook".into(), message: None, outcome };
     let report = NotificationRequest::Incident { name: "on-call".into(), request, since: Since };
     notifications.submit_notification_request(&scene.ada, report).await.expect("recorded");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use escapement_audit::fires::Range;
 use escapement_boxed::boxed;
 use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::schedule_index::Search;
 use escapement_domain::replica::slots::Slots;
 use escapement_domain::task::state::Task;
@@ -26,7 +26,7 @@ impl<'a> ScheduleService<'a> {
         let mut indexed = 0;
         loop {
             tokio::time::sleep(INDEX_INTERVAL).await;
-            let revisions = machine.read(Replica::revisions);
+            let revisions = machine.read(ClusterState::revisions);
             if std::mem::replace(&mut indexed, revisions) == revisions {
                 continue;
             }

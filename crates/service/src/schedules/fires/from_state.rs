@@ -10,14 +10,14 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_actors::projection::affects_range;
-use escapement_audit::fires::{Fire, InitialTaskState, Ledger, Range, ReconciliationError};
+use escapement_audit::fires::{Fire, FireReconciler, InitialTaskState, Range, ReconciliationError};
 use escapement_domain::agent::AgentEvent;
 use escapement_domain::agent::loan::{Loan, LoanEvent, LoanFact};
 use escapement_domain::collecting::CollectTree as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{TaskId, TenantId};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::replica::calendars::Calendars;
 use escapement_domain::replica::slots::Slots;
 use escapement_domain::schedule::calendar::Calendar;
@@ -43,7 +43,7 @@ const TASKS_PER_TURN: usize = 2_048;
 /// A ledger that receives only some events, and the tasks for which these may not be enough.
 struct PartialLedger {
     tasks: Slots,
-    ledger: Ledger,
+    ledger: FireReconciler,
     range: Range,
     only: Option<TaskId>,
     /// Tasks seeded from the state.
@@ -156,7 +156,7 @@ impl ScheduleService<'_> {
         range: Range,
         as_of: Timestamp,
     ) -> Result<Option<Vec<Fire>>, ServiceError> {
-        let mut ledger = Ledger::new(range, Some(task), FIRES_MAX);
+        let mut ledger = FireReconciler::new(range, Some(task), FIRES_MAX);
         let source = Source::Task(task, self.stream_head(tenant, task).await?);
         let take = |record: &Record| ledger.take(record).map_err(refused).map(ControlFlow::Continue);
         self.read(tenant, source, 0, take).await?;
@@ -172,7 +172,7 @@ impl PartialLedger {
     fn new(tasks: Slots, range: Range, only: Option<TaskId>) -> Self {
         Self {
             tasks,
-            ledger: Ledger::new(range, only, FIRES_MAX),
+            ledger: FireReconciler::new(range, only, FIRES_MAX),
             range,
             only,
             assumed: Default::default(),
@@ -280,7 +280,7 @@ impl PartialLedger {
 }
 
 /// The open loans of a tenant's agents, by task.
-fn open_loans(replica: &Replica, tenant: TenantId) -> BTreeMap<TaskId, Arc<Loan>> {
+fn open_loans(replica: &ClusterState, tenant: TenantId) -> BTreeMap<TaskId, Arc<Loan>> {
     let agents = replica.agents().of(tenant).map(|(name, _)| (tenant, name.clone()));
     agents.flat_map(|agent| replica.loans_of(&agent)).map(|(task, loan)| (task, loan.clone())).collect_tree()
 }

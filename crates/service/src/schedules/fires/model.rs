@@ -2,9 +2,9 @@
 //! settled in time, so any discrepancy is a bug in either the node or the reconciliation.
 
 use escapement_actors::intent::Intent;
-use escapement_audit::fires::{Fire, FireStatus, Ledger, Range, Totals};
+use escapement_audit::fires::{Fire, FireReconciler, FireStatus, Range, Totals};
 use escapement_documents::tasks::ValidatedTask;
-use escapement_domain::command::{Change, Programs, Request};
+use escapement_domain::command::{OccurrenceOverride, Programs, Request};
 use escapement_domain::identifier::TaskId;
 use escapement_domain::record::Record;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
@@ -104,7 +104,12 @@ fn on_an_occurrence(node: &TestNode, task: TaskId, choices: &mut Choices) -> Opt
     let among = if choices.below(2) == 0 && !changed.is_empty() { changed } else { coming };
     let at = (!among.is_empty()).then(|| choices.of(&among))?;
     let to = Timestamp(node.service.now().0 + 60_000 * i64::try_from(choices.below(60)).expect("small"));
-    let change = choices.of(&[Change::Skip, Change::Move { to }, Change::Move { to }, Change::Restore]);
+    let change = choices.of(&[
+        OccurrenceOverride::Skip,
+        OccurrenceOverride::Move { to },
+        OccurrenceOverride::Move { to },
+        OccurrenceOverride::Restore,
+    ]);
     Some(Intent::OfTask(task, Request::ChangeOccurrence { task, at, change }))
 }
 
@@ -221,7 +226,7 @@ async fn run_scenario(seed: u64) -> Vec<Fire> {
 }
 
 fn from_full_log(records: &[&Record], query: &FiresQuery, as_of: Timestamp) -> Vec<Fire> {
-    let mut ledger = Ledger::new(query.range, query.task, query.limit);
+    let mut ledger = FireReconciler::new(query.range, query.task, query.limit);
     records.iter().for_each(|record| ledger.take(record).expect("few"));
     ledger.close(as_of).expect("few")
 }

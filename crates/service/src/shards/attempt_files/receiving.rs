@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use escapement_actors::machine::Machine;
+use escapement_actors::machine::LocalReplica;
 use escapement_actors::output::OUTPUT_BYTES_MAX;
 use escapement_actors::ports::{ArtifactRange, ArtifactWriter};
 use escapement_domain::identifier::TenantId;
@@ -28,7 +28,7 @@ pub(crate) struct IncomingFiles(Mutex<BTreeMap<TenantId, Arc<tokio::sync::Mutex<
 
 impl IncomingFiles {
     /// Discards the unfinished files of moves that have ended.
-    pub(crate) fn forget_ended(&self, machine: &Machine) {
+    pub(crate) fn forget_ended(&self, machine: &LocalReplica) {
         self.0.lock().retain(|tenant, _| machine.read(|replica| replica.is_moving(*tenant)));
     }
 }

@@ -13,7 +13,7 @@ use escapement_domain::collecting::SharedSort as _;
 use escapement_domain::event::Event;
 use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::record::Record;
-use escapement_domain::replica::Replica;
+use escapement_domain::replica::ClusterState;
 use escapement_domain::shard::{Departure, Place, ShardStep};
 
 use super::{FileId, FileKind, FileRequest, OutputOrigin, Piece, total_bytes, uploads_output};
@@ -230,7 +230,7 @@ impl<'a> FileSender<'a> {
 
     /// Records why the move waits, so that every node can show it.
     async fn set_stall(&self, reason: Option<Arc<str>>) -> Result<(), LinkError> {
-        let known = |replica: &Replica| replica.residencies().get(self.mover.tenant)?.stall.clone();
+        let known = |replica: &ClusterState| replica.residencies().get(self.mover.tenant)?.stall.clone();
         if self.mover.service.deps.machine.read(known) != reason {
             self.mover.commit(ShardStep::Stall(reason.clone(), Since)).await?;
         }

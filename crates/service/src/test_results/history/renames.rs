@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use escapement_executor::junit::{CaseStatus, undated};
 
-use super::{History, Outcome};
+use super::{CaseOutcome, History};
 
 impl History {
     /// Joins each case with those that had its former names. No record can be added afterwards.
@@ -75,8 +75,8 @@ impl History {
     }
 
     /// Removes the changes of these cases, and combines them. Outcomes in the same record are consecutive attempts.
-    fn take_changes(&mut self, positions: &[usize]) -> Vec<(usize, Option<Outcome>)> {
-        let mut outcomes: Vec<Option<Outcome>> = vec![None; self.runs.len()];
+    fn take_changes(&mut self, positions: &[usize]) -> Vec<(usize, Option<CaseOutcome>)> {
+        let mut outcomes: Vec<Option<CaseOutcome>> = vec![None; self.runs.len()];
         for position in positions {
             let mut end = outcomes.len();
             for (start, outcome) in std::mem::take(&mut self.cases[*position].changes).into_iter().rev() {
@@ -114,10 +114,10 @@ fn recount(counts: &mut [usize; 4], attempts: [CaseStatus; 2], joined: CaseStatu
     }
 }
 
-fn followed_by(earlier: Option<Outcome>, later: Outcome) -> Outcome {
+fn followed_by(earlier: Option<CaseOutcome>, later: CaseOutcome) -> CaseOutcome {
     match earlier {
         Some(earlier) if later.status == CaseStatus::Skipped => earlier,
-        Some(earlier) if earlier.status.has_failed() => Outcome {
+        Some(earlier) if earlier.status.has_failed() => CaseOutcome {
             status: earlier.status.followed_by(later.status),
             attempts: earlier.attempts + later.attempts.max(1),
             message: later.message.or(earlier.message),

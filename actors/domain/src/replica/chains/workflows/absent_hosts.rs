@@ -10,7 +10,7 @@ use crate::event::{Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{Execution, Occurrence};
 use crate::identifier::{ExecutionId, TaskId};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::timestamp::{Span, Timestamp};
 
@@ -18,7 +18,7 @@ use crate::timestamp::{Span, Timestamp};
 const CHECK_INTERVAL_MIN: Span = Span::seconds(1);
 const CHECK_INTERVAL_MAX: Span = Span::seconds(30);
 
-impl Replica {
+impl ClusterState {
     /// If a host of a rollout is unavailable before its first step: the policy for that, and the longest wait.
     pub(super) fn absence(&self, run: &WorkflowRun, item: u32, host: &Arc<str>) -> Option<(IfOffline, Span)> {
         let on_host = run.plan.steps.iter().find(|planned| planned.each_host.is_some())?;
@@ -42,7 +42,7 @@ impl Replica {
 }
 
 impl ApplyContext<'_> {
-    /// Defers or fails a queued step that has an [awaited host](Replica::awaited_host). Returns whether it did.
+    /// Defers or fails a queued step that has an [awaited host](ClusterState::awaited_host). Returns whether it did.
     pub(in crate::replica) fn defer_for_host(&mut self, id: ExecutionId) -> bool {
         let Some(open) = self.replica.executions.get(&id).cloned() else { return false };
         let Some((host, deadline)) = self.replica.awaited_host(&open) else { return false };

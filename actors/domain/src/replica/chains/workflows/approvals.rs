@@ -10,7 +10,7 @@ use crate::identifier::TenantId;
 use crate::json::{Json, quoted};
 use crate::limits::{APPROVAL_COMMENT_BYTES_MAX, APPROVAL_VALUES_BYTES_MAX};
 use crate::record::Hash;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::{ApplyContext, check_limit};
 use crate::replica::budget::JSON_BYTE_COST;
 use crate::response::{Accepted, Rejection};
@@ -18,7 +18,7 @@ use crate::task::parameters::values_and_cost;
 use crate::task::sealed::Sealed;
 use crate::workflow::{Approval, ApprovalDecision, ApprovalSubject, WorkflowEvent, WorkflowRejection};
 
-impl Replica {
+impl ClusterState {
     /// The approval that an open execution waits for, if it is one.
     #[must_use]
     pub fn approval_of(&self, execution: &Execution) -> Option<&Approval> {

@@ -13,7 +13,7 @@ use crate::capability::Capability;
 use crate::codec::Since;
 use crate::command::Reopening;
 use crate::event::{Event, GiveUpCause};
-use crate::execution::binding::{Binding, Caller};
+use crate::execution::binding::{Caller, ExecutionInputs};
 use crate::execution::decide as execution_rules;
 use crate::execution::error_line::LineDigest;
 use crate::execution::failure::FailureClass;
@@ -23,7 +23,7 @@ use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::limits::{CALL_DEPTH_MAX, PARAMETER_VALUES_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::JSON_BYTE_COST;
 use crate::replica::evolve::result_in;
@@ -81,7 +81,7 @@ pub(super) fn error_line_in(event: &Event) -> Option<LineDigest> {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// Whether the value that a step's call gives a parameter is merely a default of the step's run.
     pub(in crate::replica) fn passes_default(&self, step: ExecutionId, name: &str, value: &str) -> bool {
         let Some(step) = self.executions.get(&step) else { return false };
@@ -188,7 +188,7 @@ impl ApplyContext<'_> {
             }
             (Ok(_), Some(mut reopening)) => {
                 let mut binding =
-                    Binding { caller, ..reopening.binding.as_deref().cloned().unwrap_or_default() };
+                    ExecutionInputs { caller, ..reopening.binding.as_deref().cloned().unwrap_or_default() };
                 binding.requesters.extend(
                     self.replica.workflow_run(whole.id).iter().flat_map(|run| &run.requesters).cloned(),
                 );
@@ -200,7 +200,7 @@ impl ApplyContext<'_> {
                 Ok(Vec::new())
             }
             (Ok(task), None) => self.values_of_call(whole, &step, &call, task).map(|parameters| {
-                let binding = Binding { parameters, caller, ..Binding::default() };
+                let binding = ExecutionInputs { parameters, caller, ..ExecutionInputs::default() };
                 self.decide_call(whole, id, task, binding).into_events()
             }),
         };

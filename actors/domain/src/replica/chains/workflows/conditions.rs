@@ -12,7 +12,7 @@ use crate::execution::state::Status;
 use crate::expression::Expression;
 use crate::json::{Alteration, Json};
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::chains::condition::{Unmet, verdict};
 use crate::task::listening::has_values;
 use crate::task::trigger::AfterCondition;
@@ -59,7 +59,7 @@ impl WorkflowRun {
         &self,
         step: usize,
         values: &Json,
-        replica: &Replica,
+        replica: &ClusterState,
     ) -> Result<Option<SkipReason>, String> {
         let planned = &self.plan.steps[step];
         if self.stops(planned) {

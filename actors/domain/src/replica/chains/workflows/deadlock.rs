@@ -21,7 +21,7 @@ use crate::identifier::TaskId;
 use crate::identifier::{ExecutionId, TenantId};
 use crate::limits::STEPS_PER_COMMAND_MAX;
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::replica::placement::{ConcurrencyLimit, Demand, Resource};
 use crate::task::decide::overlapping;
@@ -87,7 +87,7 @@ fn blockers(candidates: &[Candidate<'_>]) -> BTreeMap<ExecutionId, Blocker> {
     blockers
 }
 
-impl Replica {
+impl ClusterState {
     /// One run of each tenant that has a deadlock.
     pub(super) fn deadlocked_runs(&self) -> impl Iterator<Item = ExecutionId> {
         self.runs_by_tenant().into_iter().filter_map(|(tenant, runs)| Some(self.deadlock(tenant, &runs)?.run))

@@ -11,7 +11,7 @@ use crate::event::Event;
 use crate::execution::state::Execution;
 use crate::identifier::ExecutionId;
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::start::Hold;
 use crate::workflow::{PlannedStep, When};
 
@@ -60,7 +60,7 @@ impl Workflows {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// What the work of a run would wait for, if an approval or a wait ended now.
     #[must_use]
     pub fn hold_after_wait(&self, whole: &Execution) -> Option<Hold> {

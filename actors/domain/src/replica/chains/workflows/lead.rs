@@ -7,10 +7,10 @@
 
 use crate::execution::state::Execution;
 use crate::identifier::{ExecutionId, TenantId};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::task::definition::Overlap;
 
-impl Replica {
+impl ClusterState {
     fn may_block_others(&self, open: &Execution) -> bool {
         let task = self.task(open.tenant, open.task);
         task.is_some_and(|task| task.rules.overlap != Overlap::Allow)

@@ -45,7 +45,7 @@ use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Status
 use crate::footprint::{Counted, Footprint, Tally, account, footprint};
 use crate::identifier::{ExecutionId, TenantId};
 use crate::record::{Hash, Record};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::accounts::Body;
 use crate::replica::evolve::result_in;
 use crate::replica::shards::Transfer;
@@ -225,7 +225,7 @@ fn has_begun(open: &Execution, format: u8) -> bool {
             || open.failures + open.losses > 0)
 }
 
-impl Replica {
+impl ClusterState {
     /// Whether moves are left over from an earlier command.
     pub(in crate::replica) fn has_due_runs(&self) -> bool {
         self.workflows.due.keys().any(|tenant| self.next_run_of(*tenant).is_some())

@@ -8,7 +8,7 @@ use super::run::{Move, WorkflowRun};
 use crate::agent::{Hosts, IfOffline};
 use crate::codec::Since;
 use crate::event::{AttemptEnded, Event, GiveUpCause, SkipReason};
-use crate::execution::binding::{Binding, StartOptions};
+use crate::execution::binding::{ExecutionInputs, StartOptions};
 use crate::execution::decide as execution_rules;
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{CancelCause, Execution, Holder, Occurrence, Stage, Status};
@@ -16,11 +16,11 @@ use crate::identifier::ExecutionId;
 use crate::json::Json;
 use crate::limits::{GRANTS_PER_COMMAND_MAX, STEPS_PER_COMMAND_MAX};
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::{JSON_BYTE_COST, RECORD_COST, VISIT_COST, Work};
 use crate::task::definition::Overlap;
-use crate::task::rules::Rules;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::timestamp::Timestamp;
 use crate::workflow::{Axis, Matrix, MatrixError, Plan, PlannedStep, WorkflowEvent};
@@ -139,7 +139,7 @@ pub(super) fn planning_cost(plan: &Plan) -> usize {
 /// A run together with its own execution, `whole`.
 struct Decider<'a, 'c> {
     context: &'a ApplyContext<'c>,
-    replica: &'a Replica,
+    replica: &'a ClusterState,
     whole: &'a Execution,
     run: &'a WorkflowRun,
     now: Timestamp,
@@ -351,7 +351,7 @@ impl Decider<'_, '_> {
         vec![self.scheduled(step, item, true), failed]
     }
 
-    fn lacks_host(&self, rules: &Rules) -> bool {
+    fn lacks_host(&self, rules: &SchedulingRules) -> bool {
         rules.requirement.host().is_some_and(|needs| self.replica.skips_for_host(self.whole.tenant, needs))
     }
 
@@ -378,7 +378,7 @@ impl Decider<'_, '_> {
         (ExecutionId::of(self.whole.task, occurrence, self.whole.scheduled_at), occurrence)
     }
 
-    fn binding(&self, step: usize, item: Option<u32>) -> Arc<Binding> {
+    fn binding(&self, step: usize, item: Option<u32>) -> Arc<ExecutionInputs> {
         let state = &self.run.steps[step];
         let matrix = state.matrix.as_ref().zip(item);
         // A large item refers to the record of its matrix, instead of repeating values that many items have.
@@ -388,7 +388,7 @@ impl Decider<'_, '_> {
         let matrix = abbreviated.or_else(|| matrix.map(|(matrix, item)| matrix.item(item)));
         let matrix = matrix.map(|text| Sealed::in_clear(text.into_bytes()));
         let host = item.and_then(|item| self.host(step, item));
-        Arc::new(Binding {
+        Arc::new(ExecutionInputs {
             step: Some(self.run.plan.steps[step].name.clone()),
             matrix,
             host,
@@ -402,7 +402,7 @@ impl Decider<'_, '_> {
                 ..StartOptions::default()
             }
             .into(),
-            ..Binding::default()
+            ..ExecutionInputs::default()
         })
     }
 

@@ -8,7 +8,7 @@ use crate::event::{AttemptEnded, Event, GiveUpCause};
 use crate::execution::failure::FailureClass;
 use crate::execution::state::{Execution, Occurrence};
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::workflow::KeptStep;
 use crate::workflow::split::{RECEIPT_PATH, SplitState, TestShard, receipt};
 
@@ -64,7 +64,7 @@ fn place_of(open: &Execution) -> Option<(usize, u32)> {
     Some((step.into(), item? / open.options().shard.as_ref()?.count))
 }
 
-impl Replica {
+impl ClusterState {
     /// Keeps the first receipt of each combination.
     pub(super) fn note_receipt(&mut self, event: &Event) {
         if let Some((_, receipt)) = attempt_in(event)

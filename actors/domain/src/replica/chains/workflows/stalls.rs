@@ -14,13 +14,13 @@ use crate::event::{Event, GiveUpCause, RequeueCause};
 use crate::execution::state::{Execution, Occurrence, Stage};
 use crate::identifier::ExecutionId;
 use crate::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::VISIT_COST;
 use crate::task::definition::Overlap;
 use crate::timestamp::Timestamp;
 
-impl Replica {
+impl ClusterState {
     /// The stalled runs that hold up another one, and runs that must give way in a deadlock.
     pub fn stalled_runs(&self, now: Timestamp) -> impl Iterator<Item = ExecutionId> {
         let runs = self.workflows.waits.active.iter().filter_map(|id| self.workflows.runs.get_key_value(id));

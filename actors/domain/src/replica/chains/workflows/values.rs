@@ -11,7 +11,7 @@ use crate::expression::Expression;
 use crate::identifier::{TaskId, TenantId};
 use crate::json::{Alteration, Json, quoted};
 use crate::limits::{COMPARED_BYTES_MAX, READ_RESULTS_BYTES_MAX, RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::JSON_BYTE_COST;
 use crate::task::parameter_kinds::ParameterKind;
@@ -32,7 +32,7 @@ pub struct AttemptValues {
     pub parameters: BTreeMap<String, Parameter>,
 }
 
-impl Replica {
+impl ClusterState {
     /// The values of an open execution; `None` unless it has parameters or is a step.
     #[must_use]
     pub fn values_of(&self, execution: &Execution) -> Option<AttemptValues> {

@@ -25,7 +25,7 @@ use crate::footprint::footprint;
 use crate::identifier::{ExecutionId, TaskId, TenantId};
 use crate::json::Json;
 use crate::planted::Bug;
-use crate::replica::Replica;
+use crate::replica::ClusterState;
 use crate::replica::apply::ApplyContext;
 use crate::replica::budget::{JSON_BYTE_COST, VISIT_COST};
 use crate::task::listening::has_values;
@@ -251,7 +251,7 @@ impl Workflows {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// The task and the date that an open step waits for.
     pub(in crate::replica) fn awaited_outcome(&self, step: &Execution) -> Option<(TaskId, Day)> {
         self.awaited_date(step).map(|awaited| (awaited.task, awaited.date))

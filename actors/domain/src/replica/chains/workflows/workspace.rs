@@ -9,8 +9,8 @@ use super::run::WorkflowRun;
 use crate::execution::state::{Execution, Status};
 use crate::json::Json;
 use crate::planted::Bug;
-use crate::replica::Replica;
-use crate::task::rules::Rules;
+use crate::replica::ClusterState;
+use crate::task::rules::SchedulingRules;
 use crate::task::sealed::Sealed;
 use crate::workflow::{PlannedStep, SkipCause, When, Workspace, WorkspaceRun};
 
@@ -45,7 +45,11 @@ impl WorkflowRun {
     }
 
     /// The rules of a step's executions.
-    pub(in crate::replica) fn rules_of(&self, whole: &Execution, planned: &PlannedStep) -> Arc<Rules> {
+    pub(in crate::replica) fn rules_of(
+        &self,
+        whole: &Execution,
+        planned: &PlannedStep,
+    ) -> Arc<SchedulingRules> {
         let rules = match &whole.options().hosts {
             Some(names) if self.plan.has_task_hosts(planned) => Arc::new(planned.rules.narrowed_to(names)),
             _ => planned.rules.clone(),
@@ -59,7 +63,7 @@ impl WorkflowRun {
     }
 }
 
-impl Replica {
+impl ClusterState {
     /// What an open step must know about its run's workspace, if there is one.
     pub(crate) fn workspace_of(&self, open: &Execution) -> Option<WorkspaceRun> {
         let (whole, run, planned) = self.step_of(open).filter(|(_, run, _)| run.plan.has_workspace())?;

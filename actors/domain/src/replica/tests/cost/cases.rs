@@ -14,7 +14,7 @@ use crate::limits::*;
 use crate::task::action::{Action, Completion, HttpAction, Operation, ProcessAction};
 use crate::task::claims::PerKey;
 use crate::task::definition::{
-    Author, CircuitBreaker, Definition, Delivery, Kind, Misfire, MisfirePolicy, Overlap, Retry,
+    Author, CircuitBreaker, Definition, Delivery, Misfire, MisfirePolicy, Overlap, Retry, WorkKind,
 };
 use crate::task::parameters::Parameter;
 use crate::task::retry_on::{Numbers, RetryOn};
@@ -386,7 +386,7 @@ pub(super) fn with_settings(action: Action) -> Definition {
     let labels = Vec::from_iter(names("l", LABELS_MAX).map(Into::into));
     Definition {
         description: "d".repeat(DESCRIPTION_BYTES_MAX),
-        kind: Kind::TestExecution,
+        kind: WorkKind::TestExecution,
         timeout: TIMEOUT_MAX,
         execution_timeout: Some(SPAN_MAX),
         queue_timeout: Some(SPAN_MAX),

@@ -59,7 +59,7 @@ impl World {
 
     /// Dropping a world moves its tenants to another shard, which would take longer than the case.
     fn discard(mut self) {
-        self.replica = Replica::default();
+        self.replica = ClusterState::default();
     }
 
     /// A tenant with all that the cases refer to.

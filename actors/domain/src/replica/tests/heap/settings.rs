@@ -6,7 +6,7 @@ use crate::agent::loan::{LoanChange, LoanRequest};
 use crate::alert::{AlertFinding, AlertRequest};
 use crate::grant::Grant;
 use crate::hook::{Hook, HookCredentials, HookRequest, Verification};
-use crate::incident::{Destination, Detail, IncidentRequest, Kind, Log, Policy, Signal, Subject};
+use crate::incident::{Destination, Detail, IncidentKind, IncidentRequest, Log, Policy, Signal, Subject};
 use crate::legal_hold::{LegalHold, LegalHoldRequest};
 use crate::monitor::{self, MonitorRequest};
 use crate::notification::NotificationRequest;
@@ -217,7 +217,7 @@ fn open_incident(world: &mut World, item: Item) {
         name: item.name().into(),
         reason: sentence(item).into(),
     };
-    let subject = Subject::of_task(item.task(), Kind::Failure);
+    let subject = Subject::of_task(item.task(), IncidentKind::Failure);
     let signals = vec![Signal::Problem { subject, detail, announce: true, is_worse: false }];
 
     let stored = world.replica.notifications().get(world.tenant(), "all").expect("it exists");

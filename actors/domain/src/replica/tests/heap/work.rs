@@ -4,7 +4,7 @@ use super::*;
 use crate::agent::{HostSelector, Hosts};
 use crate::bulk_operation::{BulkAction, BulkOperation, BulkRequest};
 use crate::by_date::DateRequest;
-use crate::command::{Change, Idempotency};
+use crate::command::{Idempotency, OccurrenceOverride};
 use crate::day::Day;
 use crate::deadline::Deadline;
 use crate::execution::filter::ExecutionFilter;
@@ -115,7 +115,7 @@ fn tasks() -> Vec<Case> {
         Case::new("moved occurrences", |world, item| {
             for later in 1..=item.sizes.list.min(12) as i64 {
                 let at = Timestamp(world.now + later * 60_000);
-                let change = Change::Move { to: at.plus(Span(1)) };
+                let change = OccurrenceOverride::Move { to: at.plus(Span(1)) };
                 world.submit_as(&item.name(), Request::ChangeOccurrence { task: item.task(), at, change });
             }
         })

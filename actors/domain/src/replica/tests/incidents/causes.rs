@@ -14,7 +14,7 @@ impl Fixture {
         let mut reasons = Vec::new();
         while let Some(message) = self.outbox(CHAT).next_message().cloned() {
             reasons.extend(self.changes_of(&message).iter().map(|change| change.detail.reason.to_string()));
-            self.report(CHAT, message.number, Outcome::Accepted);
+            self.report(CHAT, message.number, MessageOutcome::Accepted);
             self.wait(Span::ZERO);
         }
         reasons

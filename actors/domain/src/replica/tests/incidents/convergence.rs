@@ -74,7 +74,7 @@ struct Scenario {
     fixture: Fixture,
     failing: BTreeSet<TaskId>,
     receivers: BTreeMap<&'static str, Receiver>,
-    contents: BTreeMap<u64, Vec<Change>>,
+    contents: BTreeMap<u64, Vec<MessageEntry>>,
     observations: Vec<IncidentRequest>,
 }
 
@@ -86,7 +86,7 @@ impl Scenario {
     }
 
     /// The next message of a destination. Every attempt of a message must have the same content.
-    fn attempt(&mut self, destination: &str) -> Option<(u64, Vec<Change>)> {
+    fn attempt(&mut self, destination: &str) -> Option<(u64, Vec<MessageEntry>)> {
         let message = self.fixture.outbox(destination).next_message()?;
         let changes = self.fixture.changes_of(message);
         assert_eq!(*self.contents.entry(message.number).or_insert_with(|| changes.clone()), changes);
@@ -110,7 +110,7 @@ impl Scenario {
             }
         }
         if is_recorded {
-            self.fixture.report(destination, number, Outcome::Accepted);
+            self.fixture.report(destination, number, MessageOutcome::Accepted);
         }
         true
     }

@@ -22,7 +22,7 @@ fn an_incident_is_reported_once_at_its_threshold() {
 #[test]
 fn the_end_of_an_alert_leaves_the_failure_of_its_task_open() {
     let mut fixture = Fixture::new(Policy { after_failures: 2, ..policy(&[PAGER]) });
-    let alert = Subject { name: "slow".into(), ..Subject::of_task(TaskId(1), Kind::Alert) };
+    let alert = Subject { name: "slow".into(), ..Subject::of_task(TaskId(1), IncidentKind::Alert) };
     let detail = fixture.detail("AlertRaised", 1, "");
     fixture.observe(&[Signal::Problem { subject: alert.clone(), detail, announce: true, is_worse: false }]);
     assert_eq!(fixture.deliver(PAGER), ["opened t1#1"], "the threshold applies to failures only");
@@ -48,7 +48,7 @@ fn a_reminder_needs_no_further_failure_and_pages_nobody() {
 #[test]
 fn a_missed_occurrence_is_reminded_of_only_when_it_happens_again() {
     let mut fixture = Fixture::new(Policy { remind_every: Span::hours(1), ..policy(&[CHAT]) });
-    let subject = Subject::of_task(TaskId(1), Kind::Missed);
+    let subject = Subject::of_task(TaskId(1), IncidentKind::Missed);
     let detail = fixture.detail("TaskMissed", 1, "");
     let missed = [Signal::Problem { subject, detail, announce: true, is_worse: false }];
     fixture.observe(&missed);
@@ -183,7 +183,8 @@ fn an_end_that_the_rule_does_not_select_still_reaches_the_pager() {
 #[test]
 fn a_failing_destination_is_reported_to_the_others_and_never_escalated() {
     let mut fixture = Fixture::new(policy(&["0-email-a", "0-email-b", SECOND_PAGER]));
-    let subject = Subject { part: "0-email-a".into(), ..Subject::named(Kind::Destination, NAME.into()) };
+    let subject =
+        Subject { part: "0-email-a".into(), ..Subject::named(IncidentKind::Destination, NAME.into()) };
     let detail = Detail { task: None, name: NAME.into(), ..fixture.detail("DestinationFailing", 0, "") };
     fixture.observe(&[Signal::Problem { subject, detail, announce: true, is_worse: false }]);
     fixture.wait(Span::hours(1));
@@ -199,13 +200,13 @@ fn repeated_and_outdated_requests_of_a_former_leader_change_nothing() {
     fixture.submit(observation.clone());
     fixture.wait(MESSAGE_GATHER_PERIOD);
     let first = fixture.outbox(CHAT).next_message().expect("a message").number;
-    fixture.report(CHAT, first, Outcome::Accepted);
+    fixture.report(CHAT, first, MessageOutcome::Accepted);
     fixture.recover([1]);
     fixture.wait(MESSAGE_GATHER_PERIOD);
 
     let before = fixture.tracker().clone();
     fixture.submit(observation);
-    for outcome in [Outcome::Accepted, Outcome::Retrying("timeout".into()), refusal()] {
+    for outcome in [MessageOutcome::Accepted, MessageOutcome::Retrying("timeout".into()), refusal()] {
         fixture.report(CHAT, first, outcome.clone());
         fixture.report("0-removed", first, outcome);
     }
@@ -265,7 +266,7 @@ fn failures_beyond_the_incident_limit_are_sent_as_notices() {
 fn a_storm_of_failures_leaves_room_for_an_alert() {
     let mut fixture = Fixture::new(Policy { after_failures: 2, ..policy(&[PAGER]) });
     fixture.fail(1..=PROBLEMS_MAX as u128);
-    let subject = Subject::named(Kind::Alert, "disk".into());
+    let subject = Subject::named(IncidentKind::Alert, "disk".into());
     let detail = Detail { task: None, name: "disk".into(), ..fixture.detail("AlertRaised", 0, "") };
     fixture.observe(&[Signal::Problem { subject, detail, announce: true, is_worse: false }]);
     assert_eq!(fixture.deliver(PAGER), [format!("opened disk#{}", PROBLEMS_MAX + 1)]);

@@ -107,9 +107,9 @@ fn a_refused_message_blocks_nothing_and_marks_its_destination_until_one_is_accep
     fixture.fail([2]);
     fixture.wait(Span::minutes(1));
     let message = fixture.outbox(CHAT).next_message().expect("the next message").number;
-    fixture.report(CHAT, message, Outcome::Retrying("timeout".into()));
+    fixture.report(CHAT, message, MessageOutcome::Retrying("timeout".into()));
     assert_eq!(fixture.outbox(CHAT).failing(), Some(&(since, "timeout".into())));
-    fixture.report(CHAT, message, Outcome::Retrying("timeout".into()));
+    fixture.report(CHAT, message, MessageOutcome::Retrying("timeout".into()));
     assert_eq!(fixture.world.names(), NOTHING, "the same error is recorded once");
     assert_eq!(fixture.outbox(PAGER).failing(), None);
     fixture.assert_reproducible();
@@ -141,7 +141,7 @@ fn a_message_that_is_refused_among_accepted_ones_is_tried_once_more() {
     fixture.fail([2]);
     fixture.wait(Span::ZERO);
     let message = fixture.outbox(PAGER).next_message().expect("the second failure").number;
-    fixture.report(PAGER, message, Outcome::Accepted);
+    fixture.report(PAGER, message, MessageOutcome::Accepted);
     assert_eq!(fixture.refuse(PAGER), ["opened t1#1"]);
     fixture.fail([3]);
     assert_eq!(fixture.deliver(PAGER), ["opened t3#3"]);

@@ -152,7 +152,7 @@ fn an_event_does_not_match_filters_that_compare_too_much_of_it() {
     assert_eq!(in_both_formats(|| started(4_000)), [1, 1]);
     assert_eq!(in_both_formats(|| started(16_000)), [1, 0]);
 
-    let listening = Rules::of(&listener).listens.expect("a listener");
+    let listening = SchedulingRules::of(&listener).listens.expect("a listener");
     let failed = listening.evaluate("push", &Json::parse(&text(16_000)).expect("JSON"), Timestamp(0));
     assert!(failed.expect_err("too much").message.contains("3145728 bytes"));
 }

@@ -140,7 +140,7 @@ fn a_skip_is_outdated_when_the_failure_before_it_is_allowed() {
 fn a_run_that_keeps_an_outdated_skip_does_not_succeed() {
     let (mut world, before) = after_failed_lint(vec![step("ship", &["lint"])]);
     let corrected = workflow(vec![allowed(step("lint", &[])), step("ship", &["lint"])]);
-    let (rules, definition) = (Box::new(Rules::of(&corrected)), Sealed::definition(&corrected));
+    let (rules, definition) = (Box::new(SchedulingRules::of(&corrected)), Sealed::definition(&corrected));
     let update = Request::UpdateTask { task: TASK, expected_version: None, rules, definition, next: None };
     world.client(update).expect("changed");
 
