@@ -145,7 +145,7 @@ fn no_layer_depends_on_what_it_must_not_contain() {
     }
     check_absent("escapement-responses", &["escapement-node", "actix-web"]);
     check_absent("escapement-executor", &["escapement-store", "sled"]);
-    check_absent("escapement-documents", &["escapement-store", "sled"]);
+    check_absent("escapement-task-files", &["escapement-store", "sled"]);
     check_absent("escapement-steps", &["escapement-domain", "escapement-formats"]);
     assert_eq!(Vec::from_iter(dependents("escapement-steps")), ["escapement"], "only the binary runs a step");
     let mut own = Vec::from_iter(dependencies("escapement-smtp"));
@@ -312,14 +312,16 @@ fn only_one_module_looks_for_braces() {
     let mut violations = Vec::new();
     for (name, text) in sources() {
         // The fuzz targets have a simple scanner of their own, to compare with.
-        if name.contains("tests") || name.starts_with("src/fuzzing") || name == "actors/domain/src/braces.rs"
+        if name.contains("tests")
+            || name.starts_with("src/fuzzing")
+            || name == "actors/domain/src/base/braces.rs"
         {
             continue;
         }
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         violations.extend(patterns.iter().filter(|it| code.contains(*it)).map(|it| format!("{name}: {it}")));
     }
-    assert_no_violations(&violations, "looks for braces: use `escapement_domain::braces`");
+    assert_no_violations(&violations, "looks for braces: use `escapement_domain::base::braces`");
 }
 
 /// Released signatures have `ProcessRules`, and with it the types of its fields.
@@ -327,7 +329,7 @@ fn only_one_module_looks_for_braces() {
 fn documents_need_only_a_nodes_rules_from_the_executor() {
     let allowed = ["ProcessRules", "ProcessPolicy", "ProcessUsers", "ProgramUser", "EnvDeny"];
     let mut violations = Vec::new();
-    for (name, text) in sources().into_iter().filter(|(name, _)| name.starts_with("crates/documents/")) {
+    for (name, text) in sources().into_iter().filter(|(name, _)| name.starts_with("crates/task_files/")) {
         for path in text.split("escapement_executor::").skip(1).filter_map(|rest| rest.split(';').next()) {
             let words = path.split(['{', '}', ',', ' ', '\n']).filter(|word| !word.is_empty());
             violations

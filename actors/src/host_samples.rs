@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::agent::AgentId;
-use escapement_domain::identifier::TenantId;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::hosts::AgentId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

@@ -4,15 +4,15 @@
 
 use std::sync::Arc;
 
-use escapement_domain::agent::protocol::AttemptId;
-use escapement_domain::agent::{AgentId, AgentRequest};
-use escapement_domain::change::Lineage;
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Client, Request, WorkerCapabilities};
-use escapement_domain::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::timer::TimerRequest;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::protocol::AttemptId;
+use escapement_domain::hosts::{AgentId, AgentRequest};
+use escapement_domain::messages::command::{Client, Request, WorkerCapabilities};
+use escapement_domain::tasks::change::Lineage;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::timers::TimerRequest;
 use serde::{Deserialize, Serialize};
 
 /// A client request. Repeating it with the same command id returns the original response.
@@ -187,7 +187,7 @@ impl TaskChangeRequest {
 }
 
 /// Why a request got no response. A rejected request does have one: see
-/// [`CommandResponse::outcome`](escapement_domain::response::CommandResponse::outcome).
+/// [`CommandResponse::outcome`](escapement_domain::messages::response::CommandResponse::outcome).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SubmitError {
     /// Not committed. Retry on `leader`, or on any node after an election if it is `None`.

@@ -30,7 +30,7 @@ pub mod dispatcher;
 pub mod event_log;
 pub mod host_samples;
 pub mod intent;
-pub mod machine;
+pub mod local_replica;
 pub mod output;
 pub mod persistence;
 pub mod pieces;

@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use escapement_domain::replica::ClusterState;
+use escapement_domain::state::ClusterState;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 
 /// A queue, by tenant name and queue name.
 pub type QueueKey = (Arc<str>, Arc<str>);

@@ -3,9 +3,9 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, Throughput};
-use escapement_domain::command::Command;
-use escapement_domain::event::Event;
-use escapement_domain::record::{Record, link};
+use escapement_domain::messages::command::Command;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{Record, link};
 
 use super::world::{World, records};
 

@@ -2,22 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{
+use escapement_domain::base::identifier::{CommandId, Incarnation, NodeId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_domain::messages::command::{
     AttemptOutcome, AttemptResult, Client, Command, Due, NewTask, Origin, Programs, Report, Request,
     WorkerCapabilities,
 };
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{CommandId, Incarnation, NodeId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::Accepted;
-use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::definition::{Definition, Overlap};
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::messages::response::Accepted;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::action::{Action, Operation};
+use escapement_domain::tasks::definition::{Definition, Overlap};
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::trigger::Trigger;
 
 /// Tasks per create command.
 pub(crate) const TASKS_PER_CREATE: usize = 512;

@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::codec::Since;
-use escapement_domain::deadline::Deadline;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
 use escapement_domain::expression::Expression;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::monitoring::deadline::Deadline;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
-use escapement_domain::task::action::{Action, Completion, HttpAction, ProcessAction};
-use escapement_domain::task::definition::{
+use escapement_domain::tasks::action::{Action, Completion, HttpAction, ProcessAction};
+use escapement_domain::tasks::definition::{
     CircuitBreaker, Definition, Delivery, Misfire, MisfirePolicy, Overlap, Retry,
 };
-use escapement_domain::task::trigger::{AfterCondition, Dst, IfPast, Syntax, Trigger, TriggerOptions};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::trigger::{AfterCondition, Dst, IfPast, Syntax, Trigger, TriggerOptions};
 
 use crate::rng::SimRng;
 
@@ -276,7 +276,7 @@ pub struct Behaviour {
 /// Makes a job that blocks no other outlast a lease, and be retried if its attempt is lost.
 pub fn prolong(definition: &mut Definition) {
     if definition.overlap == Overlap::Allow
-        && escapement_domain::task::claims::Claims::of(definition).is_none()
+        && escapement_domain::tasks::claims::Claims::of(definition).is_none()
     {
         definition.action = call(Behaviour { takes_ms: LONG_JOB_MS, fails_per_mille: 0 });
         definition.delivery = Delivery::AtLeastOnce;

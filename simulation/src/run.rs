@@ -1,6 +1,6 @@
 //! Runs one seed to its end and checks it.
 
-use escapement_domain::event::Event;
+use escapement_domain::messages::event::Event;
 
 use crate::evidence::{ClientRequest, Counts, Evidence, OperationOutcome, Violation};
 use crate::invariants::{self, Judgement, hosts, listed, loans, notified, shards, starts, timers, workflows};

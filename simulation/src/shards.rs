@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::event::Event;
-use escapement_domain::record::Record;
-use escapement_domain::shard::ShardFact;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::tenants::shard::ShardFact;
 
 use crate::evidence::Evidence;
 use crate::notifications::NotificationEvidence;

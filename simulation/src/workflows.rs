@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::codec::Since;
-use escapement_domain::deadline::Deadline;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
 use escapement_domain::expression::Expression;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::action::{Action, Completion, HttpAction};
-use escapement_domain::task::definition::{Definition, Delivery, Overlap};
-use escapement_domain::task::parameters::Parameter;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::trigger::{Trigger, TriggerOptions};
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::{Approval, Axis, Call, Step, StepWork, When};
+use escapement_domain::monitoring::deadline::Deadline;
+use escapement_domain::tasks::action::{Action, Completion, HttpAction};
+use escapement_domain::tasks::definition::{Definition, Delivery, Overlap};
+use escapement_domain::tasks::parameters::Parameter;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::trigger::{Trigger, TriggerOptions};
+use escapement_domain::workflows::{Approval, Axis, Call, Step, StepWork, When};
 
 use crate::definitions::{
     BLOCKING_MS_MAX, Behaviour, EVENT, FILTER_FIELD, POOL, maybe_add_upstream, overlap, retry,

@@ -23,7 +23,7 @@ use escapement_client::screen::{Screen, note};
 use escapement_client::system::{self, RandomBits};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::with_node;
-use escapement_domain::task::parameter_kinds::Upload;
+use escapement_domain::tasks::parameter_kinds::Upload;
 use escapement_raft::{DataDirectory, RescuedLog};
 use escapement_security::{DataKeys, Vault};
 use escapement_store::{ArchiveLocation, read_uploads};

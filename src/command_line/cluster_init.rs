@@ -18,7 +18,7 @@ use escapement_client::contexts::{parse_name, parse_plain_name};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
-use escapement_domain::agent::is_node_host;
+use escapement_domain::hosts::is_node_host;
 use escapement_security::{Keys, Role, random_secret};
 use serde_json::json;
 

@@ -154,7 +154,6 @@ enum AgentCommand {
 }
 
 /// Executes a command line and returns the exit status.
-#[must_use]
 pub fn run(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let mut arguments = arguments.peekable();
     let program = arguments.next();

@@ -54,7 +54,7 @@ fn every_command_is_listed_with_the_example_of_its_help() {
 #[test]
 fn every_standard_step_is_listed_with_its_inputs() {
     let mut text = String::new();
-    for step in escapement_documents::tasks::standard_steps() {
+    for step in escapement_task_files::tasks::standard_steps() {
         text += &format!("\n## {}\n\n{}", step.name, step.description());
         text += "\n| input | type | meaning | default |\n| --- | --- | --- | --- |\n";
 
@@ -90,8 +90,10 @@ fn every_metric_is_listed() {
         Duration::ZERO,
     );
     let mut table = "\n| name | type | labels | meaning |\n| --- | --- | --- | --- |\n".to_owned();
-    for family in
-        metrics.encode_with_queues(&[], escapement_domain::timestamp::Timestamp::MIN).split("# HELP ").skip(1)
+    for family in metrics
+        .encode_with_queues(&[], escapement_domain::base::timestamp::Timestamp::MIN)
+        .split("# HELP ")
+        .skip(1)
     {
         let lines: Vec<&str> = family.lines().collect();
         let meaning = lines[0].split_once(' ').expect("a help").1;

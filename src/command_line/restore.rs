@@ -20,9 +20,9 @@ use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system::{self, RandomBits};
 use escapement_client::table::{Sheet, Table};
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::state::ClusterState;
 use escapement_executor::keep_files_private;
 use escapement_raft::{Address, Foundation};
 use escapement_security::{DataKeys, Vault, create_secret, random_secret};
@@ -188,8 +188,7 @@ impl RestoreCommand {
         let mut progress = Progress::new("events restored");
         let mut show = |done, all| progress.show(done, all);
         let storage = Arc::new(storage);
-        let mut extras = RestoreExtras::default();
-        extras.format = Some(config.storage.format);
+        let mut extras = RestoreExtras { format: Some(config.storage.format), ..RestoreExtras::default() };
         if backup.needs_artifact_store() {
             let artifacts =
                 restored_artifacts(config, node, keys.clone()).map_err(|error| Failure::caused_by(&error))?;

@@ -2,9 +2,9 @@
 
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
-use escapement_domain::record::Hash;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::shard::{Location, ShardRequest, ShardStep};
+use escapement_domain::messages::record::Hash;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::shard::{Location, ShardRequest, ShardStep};
 use escapement_service::shards::{PeerTenants, ShardLink as _};
 
 use crate::config::Config;

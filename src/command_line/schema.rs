@@ -8,8 +8,8 @@
 use clap::Args;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
-use escapement_domain::hook::Verification;
-use escapement_domain::words::Words;
+use escapement_domain::base::enum_names::EnumNames;
+use escapement_domain::starts::hook::Verification;
 use escapement_http::tasks_schema;
 use escapement_service::alerts::AlertRule;
 use escapement_service::notifications::notifiable_events;
@@ -44,7 +44,7 @@ fn file_schema() -> Result<Value, Failure> {
     merge(&mut definitions, serde_json::from_str(include_str!("schema.json")).map_err(Failure::stopped)?);
 
     let figures: Vec<&str> = AlertRule::figures().collect();
-    let verifications: Vec<&str> = Verification::WORDS.iter().map(|(word, _)| *word).collect();
+    let verifications: Vec<&str> = Verification::NAMES.iter().map(|(word, _)| *word).collect();
     definitions["AlertDefinition"]["properties"]["figure"]["enum"] = figures.into();
     definitions["HookDefinition"]["properties"]["verify"]["enum"] = verifications.into();
     definitions["NotificationDefinition"]["properties"]["events"]["items"]["enum"] =

@@ -3,8 +3,8 @@
 use clap::Args;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
-use escapement_documents::tasks::{standard_step, standard_steps};
 use escapement_formats::json::{shown, suggestion};
+use escapement_task_files::tasks::{standard_step, standard_steps};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::configuration::Settings;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::placement::configuration::Settings;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 

@@ -91,7 +91,7 @@ impl FromStr for Endpoint {
                 let is_number = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
                 let is_name = name.len() <= NAME_BYTES_MAX && !is_number && name.split('.').all(is_label);
                 let port = port.parse().map_err(|_| ())?;
-                Self { host: Host::Name(Some(name).filter(|_| is_name).ok_or(())?.to_owned()), port }
+                Self { host: Host::Name(is_name.then_some(name).ok_or(())?.to_owned()), port }
             }
         };
         if found.port == 0 { Err(()) } else { Ok(found) }

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use escapement_actors::disk_space::RESERVE_BYTES;
-use escapement_domain::configuration::Settings;
+use escapement_domain::placement::configuration::Settings;
 
 use super::Config;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Component, Path, PathBuf};
 
-use escapement_domain::agent::Labels;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::limits::{LABEL_BYTES_MAX, LABELS_MAX};
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::base::limits::{LABEL_BYTES_MAX, LABELS_MAX};
+use escapement_domain::hosts::Labels;
 use reqwest::Url;
 
 use super::document::Section;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use escapement_actors::output::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
 use escapement_actors::worker::{default_lease, shortest_lease};
-use escapement_domain::codec::{OLDEST, VERSION};
-use escapement_domain::limits::{SLOTS_MAX, SPAN_MAX};
+use escapement_domain::base::limits::{SLOTS_MAX, SPAN_MAX};
+use escapement_domain::encoding::codec::{OLDEST, VERSION};
 use escapement_executor::{
     Cidr, ContainerRules, EgressRule, EnvDeny, FileRules, ProcessPolicy, ProcessRules, ProcessUsers,
     ProgramUser, Route, Sandbox,
@@ -346,8 +346,10 @@ fn programs(reader: &mut Reader<'_>) -> ProcessRules {
 }
 
 fn files(reader: &mut Reader<'_>, users: &ProcessUsers) -> FileRules {
-    let mut files = FileRules::default();
-    files.path = reader.list("path", "a list of directories", FileRules::parse_path_entry);
+    let mut files = FileRules {
+        path: reader.list("path", "a list of directories", FileRules::parse_path_entry),
+        ..FileRules::default()
+    };
     files.artifact_directories =
         reader.list("artifact_directories", "a list of absolute paths", FileRules::parse_path);
     let expected = "a table with the lists of absolute paths `read` and `write`, and the flag `network`, such as \

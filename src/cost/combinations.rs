@@ -1,22 +1,22 @@
 //! Generated combinations of features, each at its limit: no request and no log entry may cost their product.
 
 use bytes::Bytes;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_cost::{check_steps, step};
-use escapement_documents::tasks::ManualStart;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{Client, Command, NewTask, Origin, Request};
-use escapement_domain::hook::{Hook, HookCredentials, HookRequest, Receipt, Verification};
-use escapement_domain::identifier::{CommandId, TaskId};
-use escapement_domain::record::Hash;
-use escapement_domain::response::{Accepted, CommandResponse};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timer::{DueTime, NewTimer, TimerRequest};
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::WorkflowRequest;
+use escapement_domain::base::identifier::{CommandId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_domain::messages::command::{Client, Command, NewTask, Origin, Request};
+use escapement_domain::messages::record::Hash;
+use escapement_domain::messages::response::{Accepted, CommandResponse};
+use escapement_domain::starts::hook::{Hook, HookCredentials, HookRequest, Receipt, Verification};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::timers::{DueTime, NewTimer, TimerRequest};
+use escapement_domain::workflows::WorkflowRequest;
 use escapement_formats::json;
+use escapement_task_files::tasks::ManualStart;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 

@@ -1,13 +1,13 @@
 //! The cost of validating request bodies.
 
 use chrono_tz::TZ_VARIANTS;
-use escapement_documents::tasks::{self, ProgramsOffered, Purpose, ValidatedTask, ValidationContext};
-use escapement_domain::limits::{INPUTS_MAX, POINTER_BYTES_MAX, WORKFLOW_STEPS_MAX};
+use escapement_domain::base::limits::{INPUTS_MAX, POINTER_BYTES_MAX, WORKFLOW_STEPS_MAX};
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::EXPRESSION_BYTES_MAX;
-use escapement_domain::timestamp::Timestamp;
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{self, Node, ValidationError};
 use escapement_service::schedules::calendar_input;
+use escapement_task_files::tasks::{self, ProgramsOffered, Purpose, ValidatedTask, ValidationContext};
 use serde_json::json;
 
 use super::{BODY_BYTES, Budget, Generator, check, nested};

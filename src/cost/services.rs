@@ -1,12 +1,12 @@
 //! The cost of requests that involve the replicated state: applying tasks, resolving names, linking chains,
 //! and warnings.
 
-use escapement_domain::limits::{
+use escapement_domain::base::limits::{
     AWAITED_PER_TASK_MAX, BULK_TASKS_MAX, CHAIN_DEPTH_MAX, CHANGES_PER_COMMAND_MAX, DEFINITION_BYTES_MAX,
 };
-use escapement_domain::task::action::{Action, ProcessAction};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::trigger::Trigger;
+use escapement_domain::tasks::action::{Action, ProcessAction};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json;
 use escapement_security::Role;
 use escapement_service::testing::{TestNode, caller};

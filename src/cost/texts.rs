@@ -1,17 +1,17 @@
 //! The cost of references, JSON, event filters, expressions and inputs.
 
-use escapement_domain::expression::{EXPRESSION_BYTES_MAX, EXPRESSION_PATHS_MAX, Expression};
-use escapement_domain::json::Json;
-use escapement_domain::limits::{
+use escapement_domain::base::json::Json;
+use escapement_domain::base::limits::{
     AWAITED_PER_TASK_MAX, DEFINITION_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, FILTER_VALUE_BYTES_MAX,
     FILTER_VALUES_MAX, INPUTS_MAX, LISTENERS_PER_COMMAND_MAX, RESULT_BYTES_MAX,
 };
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::inputs::{InputsError, action_of};
-use escapement_domain::task::listening::Listening;
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::expression::{EXPRESSION_BYTES_MAX, EXPRESSION_PATHS_MAX, Expression};
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::inputs::{InputsError, action_of};
+use escapement_domain::tasks::listening::Listening;
+use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::{self, DEPTH_MAX};
 use escapement_security::references;
 

@@ -1,7 +1,7 @@
 //! Fuzz targets for the importers.
 
-use escapement_documents::import::{self, CronFormat, CronImport, Crontab, SourceFile, Unit};
 use escapement_formats::text;
+use escapement_task_files::import::{self, CronFormat, CronImport, Crontab, SourceFile, Unit};
 
 use super::seeds;
 

@@ -14,12 +14,12 @@ use escapement_actors::event_log::{EventLog, pack, unpack};
 use escapement_actors::output::{CapturedOutput, LineStream, OutputLine};
 use escapement_actors::ports::Files;
 use escapement_audit::backup::{Backup, Manifest};
-use escapement_domain::codec;
-use escapement_domain::command::Command;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::record::{Hash, Record, digest_of, link_encoded, version_of};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec;
+use escapement_domain::messages::command::Command;
+use escapement_domain::messages::record::{Hash, Record, digest_of, link_encoded, version_of};
+use escapement_domain::state::ClusterState;
 use escapement_store::{MemoryFiles, MemoryStorage};
 
 use self::world::World;

@@ -1,16 +1,16 @@
 //! Fuzz targets for schedules, zone files, JSON, request bodies, references and expressions.
 
 use chrono_tz::Tz;
-use escapement_documents::tasks::{self, ProgramsOffered, Purpose, ValidationContext};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::json::Json;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::expression::Expression;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::json::Json;
 use escapement_domain::schedule::{Schedule, ZoneData, describe, looks_like_quartz, once_of};
-use escapement_domain::task::trigger::{Dst, Fold, Gap, Syntax, Trigger};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::{Dst, Fold, Gap, Syntax, Trigger};
 use escapement_executor::ProcessRules;
 use escapement_security::{Reference, is_secret_name};
 use escapement_service::schedules::calendar_input;
+use escapement_task_files::tasks::{self, ProgramsOffered, Purpose, ValidationContext};
 
 use super::seeds;
 

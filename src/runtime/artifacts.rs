@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{ArtifactKey, Clock as _};
 use escapement_actors::projection::Projections;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::shard::original_of;
-use escapement_domain::task::parameter_kinds::Upload;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::tasks::parameter_kinds::Upload;
+use escapement_domain::tenants::shard::original_of;
 use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
 use escapement_security::{DataKeys, Vault};

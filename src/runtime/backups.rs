@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{Clock, Entropy};
 use escapement_actors::projection::Projections;
 use escapement_audit::backup::{Contents, Rotation};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Executor, Finished, OutputChunk, OutputSink, OutputStream,
 };
-use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::executions::failure::FailureClass;
 use escapement_security::Keys;
 use escapement_service::Service;
 use futures::future::BoxFuture;

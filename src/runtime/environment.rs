@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{ArtifactStore, Clock, Entropy, Executor, Executors};
 use escapement_actors::projection::{Projections, Pruned};
-use escapement_domain::command::WorkerCapabilities;
+use escapement_domain::messages::command::WorkerCapabilities;
 use escapement_executor::{Callbacks, ExecutorOptions, Housekeeping, executors};
 use escapement_node::assembly::NodeEnvironment;
 use escapement_node::clock::{SystemClock, SystemEntropy};

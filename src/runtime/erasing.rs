@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::projection::Projections;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::Deletion;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::state::Deletion;
 use escapement_raft::Group;
 use escapement_store::{erase_quarantine, mark_residual_data};
 

@@ -13,10 +13,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_agent::{WORKSPACES, disk_usage, paced};
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use escapement_executor::{evict, execution_of_directory, is_evicted, run_of_workspace};
 
 use super::host::HOST;

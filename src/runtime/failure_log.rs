@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock;
-use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::record::Record;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::messages::event::{Event, SkipReason};
+use escapement_domain::messages::record::Record;
 
 /// The period to which the limits apply. It starts with a failure.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -133,7 +133,7 @@ impl Drop for FailureLog {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::timestamp::Timestamp;
+    use escapement_domain::base::timestamp::Timestamp;
     use tokio::time::{Instant, timeout};
 
     use super::*;

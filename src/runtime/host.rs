@@ -12,14 +12,14 @@ use std::time::Duration;
 use escapement_actors::agent::AgentDependencies;
 use escapement_actors::concurrency;
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_agent::{
     DiskLedger, DiskSupervisors, HostSettings, InputSource, RequestError, TRAVERSABLE, create_directory,
     input_source, sample_host, sweeping_workspaces_on,
 };
-use escapement_domain::agent::{AgentId, Labels, node_host};
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::{NodeId, TenantId};
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::hosts::{AgentId, Labels, node_host};
 use escapement_http::Problem;
 use escapement_node::assembly::Node;
 use escapement_node::clock::{SystemClock, SystemEntropy};

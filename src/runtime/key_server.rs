@@ -138,7 +138,7 @@ mod tests {
     use std::net::TcpListener;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use escapement_domain::timestamp::Timestamp;
+    use escapement_domain::base::timestamp::Timestamp;
     use jsonwebtoken::{EncodingKey, Header};
     use parking_lot::Mutex;
     use serde_json::json;

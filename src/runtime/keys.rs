@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use escapement_actors::concurrency;
 use escapement_actors::ports::Entropy;
-use escapement_domain::capability::Capability;
+use escapement_domain::encoding::capability::Capability;
 use escapement_node::assembly::Node;
 use escapement_security::{DataKeys, Keys, Vault};
 use escapement_store::{EncryptionError, keys_of_node};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_node::assembly::Node;
 use escapement_raft::{Group, Options, ReadError};
 

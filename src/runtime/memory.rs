@@ -8,10 +8,10 @@ use std::time::Duration;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::Log as _;
 use escapement_agent::memory_total;
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::memory::MemoryRequest;
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::memory::MemoryRequest;
 use escapement_node::assembly::Node;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

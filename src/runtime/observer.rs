@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::SubmitError;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{Leadership, Observer};
-use escapement_domain::event::{AttemptEnded, Event};
-use escapement_domain::identifier::NodeId;
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::event::{AttemptEnded, Event};
+use escapement_domain::messages::record::Record;
 use escapement_node::clock::SystemClock;
 use escapement_raft::Group;
 use escapement_telemetry::{ExecutionEnding, Metrics};

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use escapement_domain::agent::node_host;
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::hosts::node_host;
+use escapement_domain::state::ClusterState;
 use escapement_node::assembly::Node;
 use futures::future::LocalBoxFuture;
 

@@ -14,8 +14,8 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use escapement_actors::concurrency;
 use escapement_agent::HostSettings;
-use escapement_domain::configuration::Settings;
-use escapement_domain::replica::ClusterState;
+use escapement_domain::placement::configuration::Settings;
+use escapement_domain::state::ClusterState;
 use escapement_http::ServerControl;
 use escapement_node::assembly::Node;
 use escapement_security::{DataKeys, Keys};

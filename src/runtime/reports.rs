@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use escapement_actors::concurrency;
-use escapement_documents::tasks::REPORT_PERIODS;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_executor::Reports;
 use escapement_formats::duration;
 use escapement_service::notifications::RenderedReport;
 use escapement_service::reports::{Report, ReportQuery};
 use escapement_service::{Caller, Consistency, Service};
+use escapement_task_files::tasks::REPORT_PERIODS;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock as _;
 use escapement_actors::projection::Projections;
 use escapement_agent::allocator;
 use escapement_agent::service_manager::{notify_ready, notify_restarting, notify_stopping};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::NodeId;
 use escapement_executor::{keep_files_private, raise_open_file_limit};
 use escapement_http::{OnceLink, ServeError, ServeOptions};
 use escapement_node::assembly::{Node, NodeDependencies};

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::web;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock as _;
 use escapement_actors::projection::{Projections, ScrubCursor, ScrubStep};
-use escapement_domain::shard::Residency;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::tenants::shard::Residency;
 use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
 use escapement_node::recovery::publish_damage;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use escapement_domain::configuration::Settings;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::placement::configuration::Settings;
 use escapement_service::Service;
 use tokio::sync::watch;
 

@@ -3,8 +3,8 @@
 use std::net::TcpListener;
 use std::sync::Arc;
 
-use escapement_actors::machine::LocalReplica;
-use escapement_domain::record::Hash;
+use escapement_actors::local_replica::LocalReplica;
+use escapement_domain::messages::record::Hash;
 use escapement_http::{HttpShardLink, ServeOptions, ServerHandle, serve_linked};
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::Keys;

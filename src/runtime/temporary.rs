@@ -14,15 +14,15 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Executors, Finished, OutputChunk, OutputSink,
 };
 use escapement_cli::tasks::trial::{NodeEvent, TemporaryNode};
 use escapement_client::failure::{Failure, with_causes};
 use escapement_client::screen::note;
-use escapement_domain::identifier::{ExecutionId, NodeId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, NodeId};
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_executor::{keep_files_private, raise_open_file_limit, remove_tree};
 use escapement_http::ServeOptions;
 use escapement_node::assembly::{Node, NodeDependencies, NodeEnvironment};

@@ -3,14 +3,14 @@
 use std::fs;
 use std::time::Duration;
 
-use escapement_domain::agent::AgentReport;
-use escapement_domain::agent::protocol::{
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec;
+use escapement_domain::hosts::AgentReport;
+use escapement_domain::hosts::protocol::{
     AttemptReport, Chunk, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX, Stream, SyncRequest, SyncResponse,
 };
-use escapement_domain::codec;
-use escapement_domain::command::{Programs, WorkerCapabilities};
-use escapement_domain::record::Hash;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::messages::command::{Programs, WorkerCapabilities};
+use escapement_domain::messages::record::Hash;
 use escapement_security::agent_credentials::AgentKey;
 use serde_json::{Value, json};
 

@@ -220,7 +220,7 @@ fn a_proof_shows_offline_what_was_approved_and_fails_if_a_part_is_altered() {
     assert_eq!(shown["parameters"], json!({ "commit": "4f2a91c" }));
     assert_eq!(shown["definition"]["description"], "");
     let artifact = |item: u32, content: &str| {
-        let sha256 = escapement_domain::record::Hash::of(content.as_bytes()).to_string();
+        let sha256 = escapement_domain::messages::record::Hash::of(content.as_bytes()).to_string();
         json!({ "step": "build", "item": item, "path": "app", "sha256": sha256 })
     };
     assert_eq!(shown["artifacts"], json!([artifact(0, "a"), artifact(1, "b")]));

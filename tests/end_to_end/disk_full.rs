@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use escapement_domain::record::Hash;
+use escapement_domain::messages::record::Hash;
 use serde_json::json;
 
 use crate::harness::agent::{Agent, join_token};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use escapement_domain::record::Hash;
+use escapement_domain::messages::record::Hash;
 use ring::hmac;
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! Tasks with an `rrule` trigger, on a running node.
 
-use escapement_domain::capability::Capability;
+use escapement_domain::encoding::capability::Capability;
 use serde_json::json;
 
 use crate::harness::api::text;

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use escapement_domain::codec;
-use escapement_domain::shard::ShardStep;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec;
+use escapement_domain::tenants::shard::ShardStep;
 use escapement_security::Vault;
 use escapement_service::shards::ExportReader;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use escapement_domain::codec::{OLDEST, VERSION};
+use escapement_domain::encoding::codec::{OLDEST, VERSION};
 use serde_json::{Value, json};
 
 use crate::failover::assert_fires_every_second;

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
-use escapement_domain::record::Hash;
+use escapement_domain::messages::record::Hash;
 use serde_json::json;
 
 use crate::harness::api::{Api, items};

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::identifier::TaskId;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::identifier::TaskId;
 use escapement_service::TaskState;
 use escapement_simulation::evidence::{
     ClientRequest, ClientResponse, Missing, ObservedTask, OperationOutcome,
@@ -124,7 +124,7 @@ fn changed(reply: &Reply) -> OperationOutcome {
 
 fn seen(task: &Value) -> ObservedTask {
     let state = text(task, "state");
-    let state = TaskState::WORDS.iter().find(|(word, _)| *word == state).map(|(_, state)| *state);
+    let state = TaskState::NAMES.iter().find(|(word, _)| *word == state).map(|(_, state)| *state);
     ObservedTask {
         task: text(task, "id").parse().expect("an identifier"),
         version: task["version"].as_u64().and_then(|version| u32::try_from(version).ok()).expect("a version"),

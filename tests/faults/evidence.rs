@@ -11,13 +11,13 @@ use std::time::Instant;
 
 use escapement_actors::event_log::merged;
 use escapement_audit::{Archive, ReplayOptions, ReplayUntil, replay};
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Holder;
-use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Holder;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::trigger::Trigger;
 use escapement_simulation::evidence::{
     Attempt, ClientResponse, Counts, Ended, Evidence, Operation, OperationOutcome,
 };

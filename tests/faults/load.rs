@@ -9,13 +9,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use escapement_documents::tasks::{self, ProgramsOffered, Purpose, ValidationContext};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::tasks::definition::Definition;
 use escapement_executor::ProcessRules;
 use escapement_formats::json;
 use escapement_simulation::evidence::{ClientRequest, ClientResponse, Operation, OperationOutcome};
+use escapement_task_files::tasks::{self, ProgramsOffered, Purpose, ValidationContext};
 use serde_json::{Value, json};
 
 use crate::editor::Editor;

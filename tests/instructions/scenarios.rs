@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::projection::Projections;
-use escapement_domain::command::Command;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::wheel::Wheel;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::base::wheel::Wheel;
+use escapement_domain::messages::command::Command;
 use escapement_store::{MemoryFiles, MemoryStorage};
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;

@@ -6,10 +6,10 @@
 use std::str::FromStr;
 
 use chrono::{DateTime, TimeZone, Utc};
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::Schedule;
-use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
 use proptest::prelude::*;
 
 /// Instants that are compared for each expression.

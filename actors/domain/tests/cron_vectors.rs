@@ -1,10 +1,10 @@
 //! Every line of `vectors/cron.jsonl`: the next instants of crontab expressions, many of them across changes
 //! of clocks, as Debian's cron would have them.
 
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::Schedule;
-use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
 
 /// Describes how a line differs from the evaluator's result; `None` if it matches.
 fn difference(line: &str) -> Option<String> {

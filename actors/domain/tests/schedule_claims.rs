@@ -1,9 +1,9 @@
 //! Schedule behaviour, one claim per test: the grammar, its errors, and clock changes.
 
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::schedule::{OVERDUE_STEPS_MAX, Schedule, ScheduleError};
-use escapement_domain::task::trigger::{Dst, Fold, Gap, IfPast, Syntax, Trigger};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::trigger::{Dst, Fold, Gap, IfPast, Syntax, Trigger};
 
 const TASK: TaskId = TaskId(0x0198_7654_3210_7abc_8def_0123_4567_89ab);
 

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::wheel::Wheel;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::base::wheel::Wheel;
 use proptest::prelude::*;
 
 /// Timers by deadline, then by the order of their insertion.

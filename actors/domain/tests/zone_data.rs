@@ -5,13 +5,13 @@
 use std::borrow::Cow;
 
 use chrono_tz::Tz;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 use escapement_domain::schedule::{
     LocalClock, Schedule, ZoneData, adopt, local_time, zone_data_source, zone_data_version,
 };
-use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
 
 fn at(text: &str) -> Timestamp {
     Timestamp::parse(text).expect("an instant")

@@ -1,12 +1,12 @@
-//! This process as an [instance](escapement_domain::agent::instance) of its agent, and whether it can start work.
+//! This process as an [instance](escapement_domain::hosts::instance) of its agent, and whether it can start work.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::agent::instance::{Instance, InstanceReport};
-use escapement_domain::limits::LABEL_BYTES_MAX;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::limits::LABEL_BYTES_MAX;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::hosts::instance::{Instance, InstanceReport};
 
 use super::ports::Supervisors;
 

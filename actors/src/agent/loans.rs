@@ -8,19 +8,19 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::agent::AgentReport;
-use escapement_domain::agent::borrowed::Borrowed;
-use escapement_domain::agent::instance::{InstanceReport, LENT_STARTS_MAX, LentStarts, RESPONSE_TIMEOUT};
-use escapement_domain::agent::loan::LentDecision;
-use escapement_domain::agent::protocol::{
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::planted::Bug;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec;
+use escapement_domain::hosts::AgentReport;
+use escapement_domain::hosts::borrowed::Borrowed;
+use escapement_domain::hosts::instance::{InstanceReport, LENT_STARTS_MAX, LentStarts, RESPONSE_TIMEOUT};
+use escapement_domain::hosts::loan::LentDecision;
+use escapement_domain::hosts::protocol::{
     Assignment, AttemptId, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX,
 };
-use escapement_domain::capability::Capability;
-use escapement_domain::codec;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::planted::Bug;
-use escapement_domain::timestamp::{Span, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 

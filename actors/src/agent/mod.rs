@@ -26,8 +26,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::agent::AgentReport;
-use escapement_domain::agent::instance::Standing;
+use escapement_domain::hosts::AgentReport;
+use escapement_domain::hosts::instance::Standing;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -4,12 +4,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::agent::AgentEnd;
-use escapement_domain::agent::protocol::{
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::hosts::AgentEnd;
+use escapement_domain::hosts::protocol::{
     AttemptId, Chunk, EncodedOrder, Position, SyncRequest, SyncResponse,
 };
-use escapement_domain::identifier::TaskId;
-use escapement_domain::timestamp::Timestamp;
 use futures::future::BoxFuture;
 
 /// The cluster, through whichever node responds.

@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::agent::instance::{KILL_TIMEOUT, Standing};
-use escapement_domain::agent::protocol::{
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
+use escapement_domain::base::planted::Bug;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::failure::{Failure, FailureClass};
+use escapement_domain::hosts::instance::{KILL_TIMEOUT, Standing};
+use escapement_domain::hosts::protocol::{
     Admission, Assignment, AttemptId, AttemptReport, EncodedOrder, LoanReport, Position, SyncRequest,
     SyncResponse, UPLOAD_BYTES_MAX, WAIT_MAX,
 };
-use escapement_domain::agent::{AgentEnd, AgentReport};
-use escapement_domain::codec::Since;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::{AttemptOutcome, AttemptResult};
-use escapement_domain::execution::failure::{Failure, FailureClass};
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
-use escapement_domain::planted::Bug;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::hosts::{AgentEnd, AgentReport};
+use escapement_domain::messages::command::{AttemptOutcome, AttemptResult};
 
 use super::instance::{CHECK_INTERVAL, OwnInstance};
 use super::loans::Loans;

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use escapement_domain::agent::loan::CLOCK_ERROR_MAX;
-use escapement_domain::planted::Bug;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::planted::Bug;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::hosts::loan::CLOCK_ERROR_MAX;
 
 /// A smaller change of the wall clock is an adjustment, in ms.
 const JUMP_MS_MIN: u64 = 2_000;

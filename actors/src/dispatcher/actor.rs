@@ -8,15 +8,15 @@ use actix::fut::wrap_future;
 use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult, SpawnHandle, StreamHandler,
 };
-use escapement_domain::capability::Capability;
-use escapement_domain::command::{AttemptOutcome, AttemptResult, Report};
-use escapement_domain::event::Event;
-use escapement_domain::execution::failure::Failure;
-use escapement_domain::execution::state::Holder;
-use escapement_domain::identifier::{ExecutionId, Incarnation, TenantId};
-use escapement_domain::record::RecordHeader;
-use escapement_domain::response::{CommandResponse, Rejection};
-use escapement_domain::task::action::Action;
+use escapement_domain::base::identifier::{ExecutionId, Incarnation, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::failure::Failure;
+use escapement_domain::executions::state::Holder;
+use escapement_domain::messages::command::{AttemptOutcome, AttemptResult, Report};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::RecordHeader;
+use escapement_domain::messages::response::{CommandResponse, Rejection};
+use escapement_domain::tasks::action::Action;
 use futures::stream;
 
 use super::attempts::{Attempts, Running, RunningGuard};
@@ -28,7 +28,7 @@ use super::outbox::Outbox;
 use super::{DispatcherDependencies, DispatcherStatus};
 use crate::attempt::{self, AttemptDependencies};
 use crate::intent::{Renewal, Renewed, SubmitError};
-use crate::machine::Applied;
+use crate::local_replica::Applied;
 use crate::ports::{AttemptOrder, Executor, Finished, OutputChunk, OutputStream};
 use crate::supervisor::Lifeline;
 

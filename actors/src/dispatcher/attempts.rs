@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::command::{AttemptOutcome, AttemptResult};
-use escapement_domain::execution::failure::{Failure, FailureClass};
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::failure::{Failure, FailureClass};
+use escapement_domain::messages::command::{AttemptOutcome, AttemptResult};
 
 use crate::attempt::AttemptHandle;
 use crate::ports::{AttemptEnd, Finished, Observer, OutputChunk, OutputSink, OutputStream};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Handler, Message};
-use escapement_domain::command::WorkerCapabilities;
+use escapement_domain::messages::command::WorkerCapabilities;
 use parking_lot::Mutex;
 
 use super::actor::DispatcherActor;

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use actix::{Context, Handler, Message};
-use escapement_domain::replica::placement::Condition;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::placement::Condition;
 use tokio::sync::oneshot;
 
 use super::actor::DispatcherActor;

@@ -22,8 +22,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::command::WorkerCapabilities;
-use escapement_domain::identifier::{Incarnation, NodeId};
+use escapement_domain::base::identifier::{Incarnation, NodeId};
+use escapement_domain::messages::command::WorkerCapabilities;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
@@ -32,7 +32,7 @@ use self::actor::{DispatcherActor, GetStatus};
 use self::draining::Drain;
 pub use self::orders::order_of;
 pub use self::outbox::outcome_of;
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::ports::{Clock, Entropy, Executors, Leader, Observer, OutputStore};
 use crate::supervisor::Supervised;
 

@@ -4,15 +4,15 @@
 
 use std::sync::Arc;
 
-use escapement_domain::execution::failure::{Failure, FailureClass};
-use escapement_domain::execution::state::Execution;
-use escapement_domain::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::chains::AttemptValues;
-use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::inputs;
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::base::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
+use escapement_domain::dependencies::rules::chains::AttemptValues;
+use escapement_domain::executions::failure::{Failure, FailureClass};
+use escapement_domain::executions::state::Execution;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::action::{Action, Operation};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::inputs;
+use escapement_domain::tasks::sealed::Sealed;
 
 use crate::ports::AttemptOrder;
 

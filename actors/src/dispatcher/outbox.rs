@@ -4,16 +4,16 @@
 
 use std::collections::VecDeque;
 
-use escapement_domain::command::{AttemptOutcome, AttemptResult, Report};
-use escapement_domain::execution::artifact;
-use escapement_domain::execution::failure::Failure;
-use escapement_domain::identifier::{Incarnation, NodeId};
-use escapement_domain::json::{Alteration, Json};
-use escapement_domain::limits::{
+use escapement_domain::base::identifier::{Incarnation, NodeId};
+use escapement_domain::base::json::{Alteration, Json};
+use escapement_domain::base::limits::{
     COMMAND_BYTES_MAX, ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, RESULTS_PER_COMMAND_MAX,
     STEP_RESULTS_BYTES_MAX,
 };
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::executions::artifact;
+use escapement_domain::executions::failure::Failure;
+use escapement_domain::messages::command::{AttemptOutcome, AttemptResult, Report};
+use escapement_domain::tasks::sealed::Sealed;
 
 use crate::ports::AttemptEnd;
 
@@ -173,9 +173,9 @@ fn truncate(text: &str, limit: usize) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::identifier::{ExecutionId, TenantId};
-    use escapement_domain::limits::RESULT_BYTES_MAX;
-    use escapement_domain::timestamp::Timestamp;
+    use escapement_domain::base::identifier::{ExecutionId, TenantId};
+    use escapement_domain::base::limits::RESULT_BYTES_MAX;
+    use escapement_domain::base::timestamp::Timestamp;
 
     use super::*;
 

@@ -4,10 +4,10 @@
 //! Its first record shows the beginning. So does the replicated state, which also covers a hash chain that has no
 //! record yet or has lost its first file.
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::shard::ShardFact;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::{ChainHead, Record};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::shard::ShardFact;
 
 use super::chain::Chain;
 use super::{BaseHeader, EventLog, block};

@@ -6,9 +6,11 @@
 //!
 //! The header of a copied record is stored as it was hashed, after a prefix with its position in this cluster.
 
-use escapement_domain::codec::{self, CodecError};
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{self, ChainHead, Hash, Record, RecordHeader, event_in, link, version_of};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::encoding::codec::{self, CodecError};
+use escapement_domain::messages::record::{
+    self, ChainHead, Hash, Record, RecordHeader, event_in, link, version_of,
+};
 
 use crate::persistence::ANY_SIZE;
 use crate::persistence::failure::{HashChainError, HashChainErrorKind};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Record};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::{ChainHead, Record};
 
 use super::block::{self, BLOCK_BYTES_MAX};
 use super::segments::{FullBlock, OpenBlockWrite, PendingWrite};

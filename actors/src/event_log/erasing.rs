@@ -2,9 +2,9 @@
 //!
 //! The deletion record ends its block, so everything to erase is in segments once that record is on disk.
 
-use escapement_domain::identifier::TenantId;
+use escapement_domain::base::identifier::TenantId;
 
-use super::base::StoredBase;
+use super::compaction_file::StoredBase;
 use super::{BlockStore, EventLog};
 use crate::persistence::failure::Failure;
 

@@ -3,8 +3,8 @@
 
 use std::io;
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Hash;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::Hash;
 
 use super::EventLog;
 use super::block::BlockReader;

@@ -1,8 +1,8 @@
 //! Appends blocks from a peer or a backup.
 
 use bytes::Bytes;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Record;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::Record;
 
 use super::EventLog;
 use super::block::{self, BlockReader};

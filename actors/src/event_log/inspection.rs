@@ -10,10 +10,10 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use escapement_domain::identifier::TenantId;
+use escapement_domain::base::identifier::TenantId;
 
-use super::base::StoredBase;
 use super::block;
+use super::compaction_file::StoredBase;
 use super::segment_set::{self, Listing, Segment, SegmentSet, Tail};
 use crate::persistence::damage::{DamageList, DamagedFile, is_damage};
 use crate::persistence::frames::{self, FrameHeader};

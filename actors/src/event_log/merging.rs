@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Record;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::Record;
 
 use super::{EventLog, Records};
 use crate::persistence::failure::HashChainError;

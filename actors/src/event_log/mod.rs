@@ -17,9 +17,9 @@
 //! missing blocks from a peer and verifies them. Until then it forwards requests for history to its peers.
 
 mod arrivals;
-mod base;
 pub(crate) mod block;
 mod chain;
+mod compaction_file;
 mod deltas;
 mod erasing;
 mod extents;
@@ -40,9 +40,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Record};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::{ChainHead, Record};
 use parking_lot::{Mutex, RwLock};
 
 use crate::persistence::damage::{DamageList, is_damage};
@@ -54,12 +54,12 @@ use chain::{Chain, Flushing};
 use segments::Segments;
 use stored::BlockStore;
 
+pub use self::compaction_file::{BaseChain, BaseHeader, NewBase, StoredBase};
+pub(crate) use self::compaction_file::{IncomingBase, read_part, write_part};
 pub(crate) use self::pruning::ExpiredFiles;
 pub use self::pruning::PruneGuard;
 pub(crate) use self::segment_set::owner_of;
 pub use arrivals::arrival_begin;
-pub use base::{BaseChain, BaseHeader, NewBase, StoredBase};
-pub(crate) use base::{IncomingBase, read_part, write_part};
 pub use block::{BLOCK_BYTES_MAX, pack, unpack};
 pub(crate) use extents::{Extent, ExtentKind};
 pub(crate) use fetched::{FetchError, last_sequence};

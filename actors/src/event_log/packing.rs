@@ -3,7 +3,7 @@
 //! Record hashes are recomputed from the hash before the block. Only a prefix of each is stored, to identify a
 //! modified record. The split form also stores the digests of the bodies; the compact form recomputes them.
 
-use escapement_domain::record::{Hash, digest_of, link_encoded, version_of};
+use escapement_domain::messages::record::{Hash, digest_of, link_encoded, version_of};
 
 use super::block::{self, Frame};
 use super::deltas::{DeltaReader, DeltaWriter};

@@ -4,14 +4,14 @@
 
 use std::sync::Arc;
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::ChainHead;
-use escapement_domain::shard::ShardFact;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::ChainHead;
+use escapement_domain::tenants::shard::ShardFact;
 use parking_lot::Mutex;
 
-use super::base::{NewBase, StoredBase};
 use super::chain::Chain;
+use super::compaction_file::{NewBase, StoredBase};
 use super::stored::BlockStore;
 use super::{EventLog, Segments};
 use crate::persistence::failure::Failure;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::timestamp::{LogTime, Timestamp};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::{LogTime, Timestamp};
+use escapement_domain::messages::record::{Hash, Record};
 
 use super::EventLog;
 use super::block::{self, BlockReader};

@@ -8,11 +8,11 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Hash};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::{ChainHead, Hash};
 
-use super::base::{DecodeBase, NewBase, StoredBase};
 use super::block;
+use super::compaction_file::{DecodeBase, NewBase, StoredBase};
 use super::extents::{Extent, ExtentKind};
 use super::segment_set::{self, Segment};
 use super::{EventLog, packing};

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use escapement_domain::identifier::TenantId;
+use escapement_domain::base::identifier::TenantId;
 
 use crate::persistence::frames;
 use crate::persistence::keys::GROUP;

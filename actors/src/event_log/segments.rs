@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use bytes::Bytes;
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::TenantId;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::encoding::capability::Capability;
 use parking_lot::{Mutex, RwLock};
 
-use super::base::StoredBase;
 use super::block;
+use super::compaction_file::StoredBase;
 use super::inspection::{Inspected, inspect};
 use super::packing::{self, Unpack};
 use super::segment_set::{self, Segment, SegmentSet, Tail};

@@ -4,11 +4,11 @@
 use std::io;
 use std::sync::Arc;
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::ChainHead;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::ChainHead;
 
-use super::base::StoredBase;
 use super::block::BlockReader;
+use super::compaction_file::StoredBase;
 use super::segments::Segments;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;

@@ -1,7 +1,7 @@
 //! Verifies a tenant's whole hash chain one block at a time, so that the caller can pause between blocks.
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Record};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::{ChainHead, Record};
 
 use super::EventLog;
 use super::block::first_sequence;

@@ -14,12 +14,12 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-use escapement_domain::codec;
-use escapement_domain::command::AttemptResult;
-use escapement_domain::execution::error_line::{ErrorLine, LineDigest};
-use escapement_domain::execution::progress::{self, AttemptProgress, OutputProgress};
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::error_line::{ErrorLine, LineDigest};
+use escapement_domain::executions::progress::{self, AttemptProgress, OutputProgress};
+use escapement_domain::messages::command::AttemptResult;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::{CapturedOutput, ENCODED_LINE_BYTES, OutputCursor, OutputLine, OutputPage, Pack, PackKey};

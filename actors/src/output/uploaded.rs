@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
-use escapement_domain::execution::error_line::LineDigest;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::error_line::LineDigest;
 use futures::future::BoxFuture;
 
 use super::{

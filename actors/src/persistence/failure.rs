@@ -2,9 +2,9 @@
 
 use std::io;
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Hash;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::Hash;
 
 /// The first position at which a hash chain is corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

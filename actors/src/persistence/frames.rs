@@ -9,8 +9,8 @@
 
 use std::io;
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::planted::Bug;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::planted::Bug;
 
 use crate::ports::{Cipher, Files};
 

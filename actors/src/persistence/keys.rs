@@ -2,9 +2,9 @@
 //!
 //! Every key of a tenant starts with its group and tenant id.
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, GroupId, TaskId, TenantId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, GroupId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Status;
 
 /// The only Raft group.
 pub(crate) const GROUP: GroupId = GroupId(0);

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
-use escapement_domain::codec::{self, CodecError, Since};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::state::Status;
-use escapement_domain::execution::usage::Usage;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::encoding::codec::{self, CodecError, Since};
+use escapement_domain::executions::state::Status;
+use escapement_domain::executions::usage::Usage;
 use serde::{Deserialize, Serialize};
 
 use super::buckets::{bucket_of, quantile};

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::codec::Since;
-use escapement_domain::execution::state::Holder;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Holder;
+use escapement_domain::hosts::AgentEvent;
 use serde::{Deserialize, Serialize};
 
 /// The worker that ran an attempt.

@@ -5,9 +5,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::Status;
 
 use super::core::Core;
 use super::execution::ExecutionRow;

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Record};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::{ChainHead, Record};
 
 use crate::event_log::EventLog;
 use crate::persistence::failure::Failure;

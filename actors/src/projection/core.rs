@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::models::{Models, checkpoints};
 use crate::event_log::EventLog;
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::output::CapturedOutput;
 use crate::persistence::failure::Failure;
 use crate::ports::{Files, History, Storage};

@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::replica::Deletion;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::state::Deletion;
 
-use super::base::CompactionSnapshot;
+use super::compaction::CompactionSnapshot;
 use super::core::Core;
 use super::executions::{decode, remove_row};
 use super::handle::Projections;

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::codec;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, link};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec;
+use escapement_domain::messages::record::{ChainHead, link};
 use serde::{Deserialize, Serialize};
 
 use super::handle::Projections;

@@ -7,20 +7,20 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::codec::{self, CodecError, Since};
-use escapement_domain::event::{AttemptEnded, Event, RequeueCause, RunEvent};
-use escapement_domain::execution::artifact::{self, Artifact};
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::execution::error_line::LineDigest;
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::execution::state::{Holder, Occurrence, Status};
-use escapement_domain::execution::usage::Usage;
-use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
-use escapement_domain::record::{Record, RecordHeader};
-use escapement_domain::task::name::StoredError;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::{self, CodecError, Since};
+use escapement_domain::executions::artifact::{self, Artifact};
+use escapement_domain::executions::error_line::LineDigest;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::executions::inputs::ExecutionInputs;
+use escapement_domain::executions::state::{Holder, Occurrence, Status};
+use escapement_domain::executions::usage::Usage;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::messages::event::{AttemptEnded, Event, RequeueCause, RunEvent};
+use escapement_domain::messages::record::{Record, RecordHeader};
+use escapement_domain::tasks::name::StoredError;
+use escapement_domain::tasks::sealed::Sealed;
 use serde::{Deserialize, Serialize};
 
 use super::attempt_worker::AttemptWorker;
@@ -246,7 +246,7 @@ impl ExecutionRow {
 
     /// Why it was skipped, if it was.
     #[must_use]
-    pub fn skip_reason(&self) -> Option<&escapement_domain::event::SkipReason> {
+    pub fn skip_reason(&self) -> Option<&escapement_domain::messages::event::SkipReason> {
         match &self.reason {
             Some(Reason::Skipped(reason)) => Some(reason),
             _ => None,

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::ops::Range;
 
-use escapement_domain::codec::{self, CodecError, Since};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::state::Status;
-use escapement_domain::execution::usage::Usage;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::{self, CodecError, Since};
+use escapement_domain::executions::state::Status;
+use escapement_domain::executions::usage::Usage;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 

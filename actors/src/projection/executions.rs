@@ -15,15 +15,15 @@ use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::WorkflowEvent;
 
 use super::execution::ExecutionRow;
 use super::execution_summary::{ExecutionMetrics, TaskEntry};

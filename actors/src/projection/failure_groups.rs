@@ -6,11 +6,11 @@
 //! Invariant: memory does not grow with the number of causes. A first pass selects the frequent ones, and a second counts them
 //! exactly.
 
-use escapement_domain::execution::cause::Cause;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::cause::Cause;
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::Status;
 
 use super::candidates::{Indexes, each_row, id_range};
 use super::execution::ExecutionRow;

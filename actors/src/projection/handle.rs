@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use actix::Actor;
 use bytes::Bytes;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::shard::original_of;
-use escapement_domain::task::state::Stream;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::record::{ChainHead, Record};
+use escapement_domain::tasks::state::Stream;
+use escapement_domain::tenants::shard::original_of;
 use futures::future::BoxFuture;
 
 use super::aggregates::ExecutionAggregates;
@@ -25,7 +25,7 @@ use super::streams::{StreamPage, stored_at_or_after, stored_first_after, stored_
 use super::task_retention::is_kept_for_caller;
 use super::{parameters, rollup_cache, summaries};
 use crate::event_log::{EventLog, EventPage};
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::output::CapturedOutput;
 use crate::persistence::failure::{Failure, HashChainError};
 use crate::persistence::keys::{self, first_at};
@@ -228,7 +228,7 @@ impl Projections {
     }
 
     /// Returns a task's events after a position, oldest first. `head` is the end of the stream: the task's
-    /// [`stream`](escapement_domain::task::state::Task::stream), or [`Projections::last_of_stream`] for a
+    /// [`stream`](escapement_domain::tasks::state::Task::stream), or [`Projections::last_of_stream`] for a
     /// deleted task.
     ///
     /// # Errors

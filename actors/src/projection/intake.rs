@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Sleep, sleep};
 
-use crate::machine::Applied;
+use crate::local_replica::Applied;
 
 /// Maximum entries received before the pipeline handles other work.
 const BATCH_ENTRIES_MAX: usize = 64;
@@ -74,10 +74,10 @@ impl Intake {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::event::Event;
-    use escapement_domain::identifier::TenantId;
-    use escapement_domain::record::{Hash, Record, RecordHeader};
-    use escapement_domain::timestamp::Timestamp;
+    use escapement_domain::base::identifier::TenantId;
+    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_domain::messages::event::Event;
+    use escapement_domain::messages::record::{Hash, Record, RecordHeader};
     use futures::FutureExt as _;
     use tokio::time::timeout;
 

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::ledger::Key;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::monitoring::ledger::Key;
 
 const PREFIX: &[u8] = b"ledger";
 /// The bytes of the longest key.

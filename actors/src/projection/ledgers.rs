@@ -1,4 +1,4 @@
-//! Stores the [ledger](escapement_domain::ledger) of each tenant.
+//! Stores the [ledger](escapement_domain::monitoring::ledger) of each tenant.
 //!
 //! A ledger has its own position in the event log. It is written less often than the other models, and an earlier release does
 //! not write it at all, so after a start it catches up in the background.
@@ -9,14 +9,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use escapement_domain::codec::CodecError;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::ledger::{Key, Ledger, Reader, Source};
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::CodecError;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::ledger::{Key, Ledger, Reader, Source};
+use escapement_domain::state::ClusterState;
 
-use super::base::CompactionSnapshot;
+use super::compaction::CompactionSnapshot;
 use super::core::Core;
 use super::executions::Flush;
 use super::handle::Projections;

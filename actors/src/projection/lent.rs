@@ -1,8 +1,8 @@
 //! The end of a lent attempt. Its host may report it hours later, so the time of the record is not used.
 
-use escapement_domain::event::Event;
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
 
 /// When the attempt that a record ends has ended: the time that its host reported if it has the fencing token
 /// `lent_token`, and otherwise the time of the record.

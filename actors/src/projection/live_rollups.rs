@@ -8,12 +8,12 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
 
 use super::aggregates::ExecutionAggregates;
 use super::executions::{Flush, Transition};
-use super::quarters::QUARTER;
+use super::quarter_hours::QUARTER;
 use super::rollup::Rollup;
 use super::rollup_cache::{load_quarter, rows_of_quarter};
 use crate::persistence::failure::Failure;

@@ -6,17 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::codec::{self, Since};
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Record;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::encoding::codec::{self, Since};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
 use serde::{Deserialize, Serialize};
 
 use super::execution::ExecutionRow;
 use super::executions::{Executions, ExecutionsFlush, Flush};
 use super::ledgers::Ledgers;
-use super::quarters::{Quarters, QuartersFlush};
+use super::quarter_hours::{Quarters, QuartersFlush};
 use super::statistics::Statistics;
 use super::streams::{StreamIndex, StreamIndexFlush};
 use super::summaries::{Summaries, SummariesFlush};
@@ -188,7 +188,7 @@ impl Models {
         let checkpoint = Checkpoint { sequence, log_index, deferred_since };
         self.folded.insert(tenant, checkpoint);
         self.dirty.insert(tenant);
-        self.unflushed += crate::machine::weight_of(record);
+        self.unflushed += crate::local_replica::weight_of(record);
         Ok(())
     }
 

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use bytes::Bytes;
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::planted::Bug;
-use escapement_domain::record::{ChainHead, Record};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::planted::Bug;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::record::{ChainHead, Record};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
@@ -29,7 +29,7 @@ use super::intake::Intake;
 use super::models::{Models, ModelsFlush};
 use super::writing::write;
 use crate::event_log::{Appended, IncomingBase, LogFlush};
-use crate::machine::Applied;
+use crate::local_replica::Applied;
 use crate::persistence::failure::Failure;
 use crate::ports::Files;
 

@@ -1,7 +1,7 @@
 //! The tries of a step with `poll`. One that is repeated is no failure, and a row keeps only the latest.
 
-use escapement_domain::event::AttemptEnded;
-use escapement_domain::task::name::StoredError;
+use escapement_domain::messages::event::AttemptEnded;
+use escapement_domain::tasks::name::StoredError;
 
 use super::execution::{AttemptEnding, AttemptRow, ExecutionRow};
 

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::io;
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::ChainHead;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::ChainHead;
 
-use super::base::CompactionSnapshot;
+use super::compaction::CompactionSnapshot;
 use super::core::Core;
 use super::handle::Projections;
 use super::parameters::{self, Pass};

@@ -2,16 +2,16 @@
 
 use std::borrow::Cow;
 
-use escapement_domain::codec::Since;
-use escapement_domain::event::{GiveUpCause, RequeueCause};
-use escapement_domain::execution::state::CancelCause;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::CancelCause;
+use escapement_domain::messages::event::{GiveUpCause, RequeueCause};
 use serde::{Deserialize, Serialize};
 
 /// Why an execution did not start immediately or did not complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reason {
     /// It was skipped.
-    Skipped(escapement_domain::event::SkipReason),
+    Skipped(escapement_domain::messages::event::SkipReason),
     /// It was cancelled.
     Cancelled(CancelCause),
     /// Its attempt was lost, and it is at-most-once or has lost too many attempts.

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TenantId;
+use escapement_domain::base::identifier::TenantId;
 use parking_lot::Mutex;
 
-use super::base::{decode_base, read_base};
+use super::compaction::{decode_base, read_base};
 use super::core::Core;
 use super::erasing::erase_in_base;
 use super::handle::Projections;

@@ -4,12 +4,12 @@
 //! on a replica, so the state hash equals the live replica's at the same point. A pruned log is replayed from
 //! its compaction snapshot. If events were erased, the hashes are not comparable.
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{Record, RecordHeader};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::{LogTime, Timestamp};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::{LogTime, Timestamp};
+use escapement_domain::messages::record::{Record, RecordHeader};
+use escapement_domain::state::ClusterState;
 
-use super::base::read_base;
+use super::compaction::read_base;
 use crate::event_log::{BaseHeader, EventLog, merged, merged_from};
 use crate::persistence::failure::{Failure, HashChainError, HashChainErrorKind};
 

@@ -4,17 +4,17 @@
 //! executions ran. Rollups are a cache, built in the background or by their first reader, so data of any
 //! release needs no migration. Those of recent quarters are [kept up to date](super::live_rollups).
 //!
-//! Invariant: a rollup stores the sum of the [quarters](super::quarters) that it was built from, and is used
+//! Invariant: a rollup stores the sum of the [quarters](super::quarter_hours) that it was built from, and is used
 //! only while they still have that sum. An execution that ends late, is retried or is pruned changes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use escapement_boxed::boxed;
-use escapement_domain::codec;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::state::Status;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
@@ -25,7 +25,7 @@ use super::core::Core;
 use super::execution::ExecutionRow;
 use super::handle::Projections;
 use super::listing::ExecutionQuery;
-use super::quarters::QUARTER;
+use super::quarter_hours::QUARTER;
 use super::rollup::{Rollup, RollupCollector};
 use crate::persistence::failure::Failure;
 use crate::persistence::keys::{self, first_at};

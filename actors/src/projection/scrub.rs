@@ -7,12 +7,12 @@
 use std::io;
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::base::decode_base;
+use super::compaction::decode_base;
 use super::core::Core;
 use super::handle::Projections;
 use super::repair::blocking;

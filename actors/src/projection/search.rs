@@ -10,14 +10,14 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::sync::Arc;
 
-use escapement_domain::execution::cause::Cause;
-use escapement_domain::execution::error_line::LineDigest;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::event_in;
-use escapement_domain::task::name::StoredError;
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::executions::cause::Cause;
+use escapement_domain::executions::error_line::LineDigest;
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::record::event_in;
+use escapement_domain::tasks::name::StoredError;
+use escapement_domain::tasks::sealed::Sealed;
 
 use super::candidates::{Indexes, SCANNED_ROWS_MAX, each_row, id_range, is_candidate};
 use super::execution::ExecutionRow;

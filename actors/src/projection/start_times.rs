@@ -1,13 +1,13 @@
 //! When an execution really started. A grant is only an offer: a host accepts it later or never, and a worker may return it. A
 //! workflow does nothing until one of its steps starts.
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::{Holder, Status};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::{Holder, Status};
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::workflows::WorkflowEvent;
 
 use super::execution::{ATTEMPTS_KEPT, AttemptEnding, AttemptRow, ExecutionRow};
 

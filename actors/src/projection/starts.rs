@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_domain::counting::RunRole;
-use escapement_domain::execution::binding::{ExecutionInputs, StartOptions};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::lease::LeaseEvent;
-use escapement_domain::record::RecordHeader;
-use escapement_domain::replica::pool_members::Members;
-use escapement_domain::start::StartEvent;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::inputs::{ExecutionInputs, StartOptions};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::record::RecordHeader;
+use escapement_domain::placement::lease::LeaseEvent;
+use escapement_domain::placement::rules::pool_members::Members;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::starts::counting::RunRole;
 
 use super::execution::ExecutionRow;
 

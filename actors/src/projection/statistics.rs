@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::codec::{self, CodecError};
-use escapement_domain::execution::state::Status;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::{self, CodecError};
+use escapement_domain::executions::state::Status;
 use serde::{Deserialize, Serialize};
 
 use super::buckets::{bucket_of, quantile};

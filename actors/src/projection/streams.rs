@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::task::state::Stream;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::state::Stream;
 
-use super::marks::{self, Mark};
+use super::sparse_index::{self, Mark};
 use crate::event_log::EventLog;
 use crate::persistence::failure::{Failure, HashChainError, HashChainErrorKind};
 use crate::persistence::keys;
@@ -47,7 +47,9 @@ impl StreamIndex {
     pub(super) fn fold(&mut self, record: &Record) {
         let (tenant, sequence) = (record.header.tenant, record.header.sequence);
         self.pending.extend(
-            Mark::of(record).iter().map(|mark| ((tenant, mark.key(), sequence / marks::STRIDE), sequence)),
+            Mark::of(record)
+                .iter()
+                .map(|mark| ((tenant, mark.key(), sequence / sparse_index::STRIDE), sequence)),
         );
         let (Some(link), Some(task)) = (record.header.stream, record.event.task()) else { return };
         if link.position % STRIDE == 0 || matches!(record.event, Event::TaskDeleted { .. }) {

@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 use std::ops::Range;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::loan::LoanFact;
-use escapement_domain::codec::{self, Since};
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::monitor::MonitorEvent;
-use escapement_domain::record::Record;
-use escapement_domain::timer::TimerEvent;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::{self, Since};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::loan::LoanFact;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::monitor::MonitorEvent;
+use escapement_domain::timers::TimerEvent;
 use serde::{Deserialize, Serialize};
 
 use super::execution_summary::instant_of;

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::io;
 
 use escapement_boxed::boxed;
-use escapement_domain::change::{ChangeEvent, Saved, Subject};
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::event::Event;
+use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::sealed::Sealed;
 
 use super::execution::ExecutionRow;
 use super::executions::{Executions, load, remove_row};
 use super::handle::Projections;
-use super::marks::Mark;
+use super::sparse_index::Mark;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
 use crate::ports::{Storage, Tree};

@@ -1,7 +1,7 @@
 //! Finds the executions of timers by task and key. The replicated state forgets a timer when it fires.
 
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::executions::state::Occurrence;
 
 use super::execution::ExecutionRow;
 use super::handle::Projections;

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::approval::StepPath;
-use escapement_domain::codec::Since;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::limits::CALL_DEPTH_MAX;
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::{KeptRollout, KeptStep, SkipCause, StepSkip, WorkflowEvent};
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::limits::CALL_DEPTH_MAX;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::approval::StepPath;
+use escapement_domain::workflows::{KeptRollout, KeptStep, SkipCause, StepSkip, WorkflowEvent};
 use serde::{Deserialize, Serialize};
 
 use super::execution::ExecutionRow;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use actix::fut::wrap_future;
 use actix::{Actor, Addr, AsyncContext, Context, Handler, Message};
-use escapement_domain::command::{Client, Origin, Request};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::response::{CommandResponse, Rejection};
-use escapement_domain::start::StartRequest;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::messages::command::{Client, Origin, Request};
+use escapement_domain::messages::response::{CommandResponse, Rejection};
+use escapement_domain::starts::StartRequest;
 use futures::future::join;
 use tokio::sync::RwLock;
 

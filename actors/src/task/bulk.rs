@@ -6,15 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::command::{Client, Origin, Request};
-use escapement_domain::identifier::CommandId;
-use escapement_domain::limits::CREATES_PER_COMMAND_MAX;
-use escapement_domain::response::Rejection;
-use escapement_domain::response::{Accepted, CommandResponse};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::CommandId;
+use escapement_domain::base::limits::CREATES_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::command::{Client, Origin, Request};
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::messages::response::{Accepted, CommandResponse};
 
 use super::actor::ROUNDS_MAX;
-use super::changing;
+use super::batches;
 use super::drafting::{SubmissionTimes, each, new_task, planned, unschedulable};
 use super::proposing::Proposer;
 use crate::intent::{Draft, Intent, Submission, SubmitError};
@@ -31,7 +31,7 @@ pub(super) async fn execute(
     match intent {
         Intent::CreateTasks(drafts) => create(&proposer, client, drafts).await,
         Intent::StageTasks { bulk, part, tasks } => stage(&proposer, client, bulk, part, tasks).await,
-        Intent::ChangeTasks(changes) => changing::execute(&proposer, client, changes).await,
+        Intent::ChangeTasks(changes) => batches::execute(&proposer, client, changes).await,
         Intent::Shared(Request::CommitStaged { bulk, parts }) => commit(&proposer, client, bulk, parts).await,
         Intent::Shared(Request::Lease { queue, worker, wait, .. })
             if !needs_proposal(&proposer, &client, &queue, &worker, wait)? =>

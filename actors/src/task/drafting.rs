@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
-use escapement_domain::command::{NewTask, Request};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::DEFINITION_BYTES_MAX;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::DEFINITION_BYTES_MAX;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::command::{NewTask, Request};
 use escapement_domain::schedule::ScheduleError;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::{SchedulingRules, Timing};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::plan::Timetable;
+use escapement_domain::tasks::scheduling_rules::{SchedulingRules, Timing};
+use escapement_domain::tasks::sealed::Sealed;
 
 use crate::intent::{Draft, SubmitError};
 

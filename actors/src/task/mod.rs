@@ -11,8 +11,8 @@
 //! contain: authoritative state. An idle actor is dropped, and a panicked one is restarted.
 
 mod actor;
+mod batches;
 mod bulk;
-mod changing;
 mod drafting;
 pub(crate) mod first_instants;
 mod occurrences;
@@ -26,21 +26,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use escapement_domain::command::{Origin, Report, Request};
-use escapement_domain::response::CommandResponse;
+use escapement_domain::messages::command::{Origin, Report, Request};
+use escapement_domain::messages::response::CommandResponse;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use self::actor::execute;
-pub use self::changing::dry_run;
+pub use self::batches::dry_run;
 use self::pairing::LeasePairing;
 pub(crate) use self::proposing::overdue;
 use self::proposing::{Proposer, execute_idempotently};
 use self::router::{Submit, TaskRouterActor};
 use crate::disk_space::DiskSpaceWatch;
 use crate::intent::{Intent, Submission, SubmitError};
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::ports::{Clock, Log, Observer};
 use crate::queue_watch::QueueWatch;
 use crate::supervisor::Supervised;

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use escapement_domain::command::OccurrenceOverride;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::command::OccurrenceOverride;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::plan::Timetable;
+use escapement_domain::tasks::state::Task;
 
 use super::drafting::unschedulable;
 use crate::intent::SubmitError;

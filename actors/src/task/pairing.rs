@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use escapement_domain::command::Request;
-use escapement_domain::start::StartRequest;
-use escapement_domain::task::rules::Requirement;
+use escapement_domain::messages::command::Request;
+use escapement_domain::starts::StartRequest;
+use escapement_domain::tasks::scheduling_rules::Requirement;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 

@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
-use escapement_domain::codec;
-use escapement_domain::limits::{
+use escapement_domain::base::limits::{
     CHANGES_PER_COMMAND_MAX, COMMAND_BYTES_MAX, CREATES_PER_COMMAND_MAX, DEFINITION_BYTES_MAX,
 };
-use escapement_domain::response::Rejection;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::SchedulingRules;
+use escapement_domain::encoding::codec;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 
 use crate::intent::{Draft, TaskChangeRequest};
 

@@ -4,25 +4,25 @@
 
 use std::sync::Arc;
 
-use escapement_domain::command::{Client, Command, Origin, Request, TaskChange};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::{COMMAND_BYTES_MAX, FIRES_PER_COMMAND_MAX};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::window::Recalled;
-use escapement_domain::response::{CommandResponse, Rejection};
-use escapement_domain::shard::{self, ShardStep};
-use escapement_domain::start::StartRequest;
-use escapement_domain::task::plan::{self, Delay, Timetable};
-use escapement_domain::task::state::{Phase, Task};
-use escapement_domain::timestamp::{Stamp, Timestamp};
-use escapement_domain::workflow::WorkflowRequest;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::{COMMAND_BYTES_MAX, FIRES_PER_COMMAND_MAX};
+use escapement_domain::base::timestamp::{Stamp, Timestamp};
+use escapement_domain::messages::command::{Client, Command, Origin, Request, TaskChange};
+use escapement_domain::messages::response::{CommandResponse, Rejection};
+use escapement_domain::starts::StartRequest;
+use escapement_domain::state::ClusterState;
+use escapement_domain::state::deduplication::Recalled;
+use escapement_domain::tasks::plan::{self, Delay, Timetable};
+use escapement_domain::tasks::state::{Phase, Task};
+use escapement_domain::tenants::shard::{self, ShardStep};
+use escapement_domain::workflows::WorkflowRequest;
 
 use super::TaskRouterDependencies;
 use super::drafting::unschedulable;
 use super::first_instants::{self, known};
 use crate::disk_space::DiskSpaceWatch;
 use crate::intent::{Submission, SubmitError};
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::ports::Log;
 use crate::worker::clocks::ClockWatch;
 
@@ -220,9 +220,9 @@ fn adds_work(request: &Request) -> bool {
             | Request::Backfill { .. }
             | Request::PutCalendar { .. }
             | Request::PublishEvent { .. }
-            | Request::Timer(escapement_domain::timer::TimerRequest::Set { .. }, _)
-            | Request::Timer(escapement_domain::timer::TimerRequest::Change { .. }, _)
-            | Request::Hook(escapement_domain::hook::HookRequest::Deliver { .. }, _)
+            | Request::Timer(escapement_domain::timers::TimerRequest::Set { .. }, _)
+            | Request::Timer(escapement_domain::timers::TimerRequest::Change { .. }, _)
+            | Request::Hook(escapement_domain::starts::hook::HookRequest::Deliver { .. }, _)
     )
 }
 

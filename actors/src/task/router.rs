@@ -11,8 +11,8 @@ use std::time::Duration;
 use actix::dev::SendError;
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, Addr, AsyncContext, Context, Handler, Message};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::response::CommandResponse;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::messages::response::CommandResponse;
 use tokio::sync::oneshot;
 
 use super::actor::{CHANGES_MAX, COMMANDS_MAX, ExecuteCommand, TaskActor, is_independent};

@@ -11,17 +11,17 @@ use std::time::Duration;
 
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, SpawnHandle, StreamHandler};
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Command, Origin, Request};
-use escapement_domain::event::{CorrectionEvent, Event};
-use escapement_domain::limits::WAITS_PER_COMMAND_MAX;
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::{Accepted, CommandResponse};
-use escapement_domain::shard::ShardFact;
-use escapement_domain::task::state::Task;
-use escapement_domain::timer::TimerRequest;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::limits::WAITS_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::{Command, Origin, Request};
+use escapement_domain::messages::event::{CorrectionEvent, Event};
+use escapement_domain::messages::record::Record;
+use escapement_domain::messages::response::{Accepted, CommandResponse};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::Task;
+use escapement_domain::tenants::shard::ShardFact;
+use escapement_domain::timers::TimerRequest;
 use futures::stream;
 use tokio::sync::watch;
 
@@ -34,7 +34,7 @@ use super::timetables::Timetables;
 use super::upkeep::Upkeep;
 use super::{WheelCounters, WheelDependencies, replanning, rewinding};
 use crate::intent::SubmitError;
-use crate::machine::Applied;
+use crate::local_replica::Applied;
 use crate::ports::{Leadership, leadership_changes};
 use crate::supervisor::Lifeline;
 

@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_domain::event::{Event, PlacementEvent};
-use escapement_domain::identifier::TenantId;
-use escapement_domain::limits::BREAKERS_PER_COMMAND_MAX;
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::placement::BreakerState;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::limits::BREAKERS_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::{Event, PlacementEvent};
+use escapement_domain::messages::record::Record;
+use escapement_domain::placement::BreakerState;
+use escapement_domain::state::ClusterState;
 
 /// The deadlines of open breakers.
 #[derive(Debug, Default)]

@@ -6,13 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::command::{Replanned, Request};
-use escapement_domain::event::Event;
-use escapement_domain::limits::REPLANS_PER_COMMAND_MAX;
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::limits::REPLANS_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::command::{Replanned, Request};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::Task;
 
 /// The slots that one step visits, so that a search cannot delay the fires.
 const SLOTS_PER_STEP_MAX: u32 = 16_384;

@@ -2,12 +2,12 @@
 //!
 //! A search for such deadlines follows each change of the state, and the time at which the last search expects one.
 
-use escapement_domain::by_date::DateRequest;
-use escapement_domain::capability::Capability;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::dependencies::by_date::DateRequest;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::command::Request;
+use escapement_domain::state::ClusterState;
 
 /// The pauses between the steps of a search and between two searches, so that they cannot delay the fires.
 const STEP_DELAY: Span = Span(50);

@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::Request;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::start::{CalendarState, StartEvent, StartRequest};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::{CalendarState, StartEvent, StartRequest};
+use escapement_domain::state::ClusterState;
 
 /// The delay after a proposal that was not recorded, and while the tenant is moving.
 const RETRY_DELAY: Span = Span(500);
@@ -93,9 +93,9 @@ impl CalendarChecks {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::codec::{Since, VERSION};
-    use escapement_domain::command::{Client, Origin};
-    use escapement_domain::identifier::CommandId;
+    use escapement_domain::base::identifier::CommandId;
+    use escapement_domain::encoding::codec::{Since, VERSION};
+    use escapement_domain::messages::command::{Client, Origin};
     use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 
     use super::*;

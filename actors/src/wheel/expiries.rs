@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::limits::CHANGES_PER_COMMAND_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::state::{Phase, Task};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::limits::CHANGES_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::{Phase, Task};
 
 /// Checks are at multiples of this, so that many deletions share a command and the entries of one task merge.
 const STEP: Span = Span::seconds(1);

@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Command, Origin, Request};
-use escapement_domain::identifier::NodeId;
-use escapement_domain::notification::NotificationRequest;
-use escapement_domain::planted::Bug;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::placement::Condition;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::base::planted::Bug;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::{Command, Origin, Request};
+use escapement_domain::monitoring::notification::NotificationRequest;
+use escapement_domain::placement::Condition;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::Task;
 use tokio::sync::{mpsc, watch};
 
 use super::WheelDependencies;
@@ -19,7 +19,7 @@ use super::expiries::Expiries;
 use super::incidents::IncidentTimers;
 use super::pauses::Pauses;
 use super::timers::Timers;
-use crate::machine::Applied;
+use crate::local_replica::Applied;
 use crate::ports::Leadership;
 
 /// Chunks of tasks added before yielding.

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::limits::NOTIFICATIONS_DUE_PER_COMMAND_MAX;
-use escapement_domain::notification::NotificationEvent;
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::limits::NOTIFICATIONS_DUE_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::notification::NotificationEvent;
+use escapement_domain::state::ClusterState;
 
 /// Calendars change between quiet and not quiet only at whole minutes.
 const CALENDAR_STEP: Span = Span::minutes(1);

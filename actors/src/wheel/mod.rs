@@ -9,7 +9,7 @@
 //!
 //! Invariants: nothing is proposed before its time by this node's clock; only the leader proposes; a task
 //! that cannot be planned, or only slowly, does not delay other tenants. Does not contain: any rule (see
-//! [`plan`](escapement_domain::task::plan) and `decide`), or authoritative state: a dropped wheel is
+//! [`plan`](escapement_domain::tasks::plan) and `decide`), or authoritative state: a dropped wheel is
 //! refilled.
 
 mod actor;
@@ -43,7 +43,7 @@ pub use self::wait_notes::NOTE_RENEWAL;
 
 use self::actor::WheelActor;
 use crate::disk_space::DiskSpaceWatch;
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::pool::Pool;
 use crate::ports::{Clock, Log, Observer};
 use crate::supervisor::Supervised;

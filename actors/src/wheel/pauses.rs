@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::limits::PAUSES_PER_COMMAND_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::state::{Phase, Task};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::limits::PAUSES_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::{Phase, Task};
 
 /// The ends of pauses, by the slots of their tasks.
 #[derive(Debug, Default)]

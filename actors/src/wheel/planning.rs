@@ -5,13 +5,13 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use escapement_domain::command::Due;
-use escapement_domain::limits::FIRES_PER_COMMAND_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::plan::{self, Delay, Timetable, TimetableError};
-use escapement_domain::task::rules::Timing;
-use escapement_domain::task::state::{Phase, Task};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::limits::FIRES_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::command::Due;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::plan::{self, Delay, Timetable, TimetableError};
+use escapement_domain::tasks::scheduling_rules::Timing;
+use escapement_domain::tasks::state::{Phase, Task};
 
 use super::timetables::Timetables;
 

@@ -8,12 +8,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::command::{Command, Origin, Replanned, Request};
-use escapement_domain::limits::REPLANS_PER_COMMAND_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::Timing;
-use escapement_domain::task::state::Task;
+use escapement_domain::base::limits::REPLANS_PER_COMMAND_MAX;
+use escapement_domain::messages::command::{Command, Origin, Replanned, Request};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::plan::Timetable;
+use escapement_domain::tasks::scheduling_rules::Timing;
+use escapement_domain::tasks::state::Task;
 use tokio::sync::watch;
 
 use super::WheelDependencies;

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Request, SetBack};
-use escapement_domain::limits::REPLANS_PER_COMMAND_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::plan::{self, Timetable};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::limits::REPLANS_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::{Request, SetBack};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::plan::{self, Timetable};
 use tokio::sync::watch;
 
 use super::WheelDependencies;
@@ -77,7 +77,7 @@ fn scan_batch(replica: &ClusterState, from: u32) -> Option<(Vec<SetBack>, u32)> 
 
 fn item(
     replica: &ClusterState,
-    task: &escapement_domain::task::state::Task,
+    task: &escapement_domain::tasks::state::Task,
     timetable: &Timetable,
     now: Timestamp,
 ) -> SetBack {

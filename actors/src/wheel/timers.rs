@@ -7,20 +7,20 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::loan::LoanEvent;
-use escapement_domain::event::{CorrectionEvent, Event};
-use escapement_domain::execution::state::Execution;
-use escapement_domain::execution::waits::Wait;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::monitor::MonitorEvent;
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::base::wheel::Wheel;
+use escapement_domain::executions::state::Execution;
+use escapement_domain::executions::waits::Wait;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::loan::LoanEvent;
+use escapement_domain::messages::event::{CorrectionEvent, Event};
+use escapement_domain::monitoring::monitor::MonitorEvent;
 use escapement_domain::schedule::jitter_of;
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::state::{Phase, Task};
-use escapement_domain::timestamp::Span;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::wheel::Wheel;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::{Phase, Task};
 
 /// No timer is armed.
 const IDLE: i64 = i64::MIN;

@@ -2,13 +2,13 @@
 //!
 //! It is direct-mapped by task slot: on a collision, the latest task wins.
 
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::plan::{Timetable, TimetableError};
-use escapement_domain::task::rules::Timing;
-use escapement_domain::task::state::Task;
-use escapement_domain::task::trigger::{IfPast, Trigger};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::action::{Action, Operation};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::plan::{Timetable, TimetableError};
+use escapement_domain::tasks::scheduling_rules::Timing;
+use escapement_domain::tasks::state::Task;
+use escapement_domain::tasks::trigger::{IfPast, Trigger};
 
 /// Number of cache entries.
 const CACHE_ENTRIES: usize = 1 << 16;

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::Request;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Holder;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::limits::{ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX};
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::rules::Requirement;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::limits::{ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Holder;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::scheduling_rules::Requirement;
 
 /// The shortest time between two scans of the queues. The wheel turns at least once a second.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);

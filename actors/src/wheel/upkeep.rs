@@ -6,19 +6,19 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::event::Event;
-use escapement_domain::limits::{
+use escapement_domain::base::limits::{
     ATTENDANCES_PER_COMMAND_MAX, CLOCK_AHEAD_MAX, COMMAND_WINDOW, IDEMPOTENCY_WINDOW, STAGE_LIFETIME,
     WINDOW_TICK,
 };
-use escapement_domain::monitor::MonitorRequest;
-use escapement_domain::notification::NotificationRequest;
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::monitor::MonitorRequest;
+use escapement_domain::monitoring::notification::NotificationRequest;
+use escapement_domain::state::ClusterState;
 
 use super::breakers::Breakers;
 use super::business_days::BusinessDayChecks;
@@ -225,14 +225,14 @@ impl Upkeep {
 mod tests {
     use std::mem::discriminant;
 
-    use escapement_domain::command::{Client, Command, NewTask, Origin};
-    use escapement_domain::identifier::{CommandId, TaskId};
-    use escapement_domain::limits::CREATES_PER_COMMAND_MAX;
-    use escapement_domain::task::action::{Action, Operation};
-    use escapement_domain::task::definition::Definition;
-    use escapement_domain::task::rules::SchedulingRules;
-    use escapement_domain::task::sealed::Sealed;
-    use escapement_domain::task::trigger::Trigger;
+    use escapement_domain::base::identifier::{CommandId, TaskId};
+    use escapement_domain::base::limits::CREATES_PER_COMMAND_MAX;
+    use escapement_domain::messages::command::{Client, Command, NewTask, Origin};
+    use escapement_domain::tasks::action::{Action, Operation};
+    use escapement_domain::tasks::definition::Definition;
+    use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+    use escapement_domain::tasks::sealed::Sealed;
+    use escapement_domain::tasks::trigger::Trigger;
 
     use super::*;
 

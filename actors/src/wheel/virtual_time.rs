@@ -5,17 +5,19 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use escapement_domain::agent::AgentRequest;
-use escapement_domain::agent::instance::{InstanceRequest, STALLS_PER_COMMAND_MAX};
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Command, Origin, Request};
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WAITS_PER_COMMAND_MAX, WINDOW_TICK};
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::{Accepted, Rejection};
-use escapement_domain::task::trigger_values::with_schedules;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::limits::{
+    COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WAITS_PER_COMMAND_MAX, WINDOW_TICK,
+};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::AgentRequest;
+use escapement_domain::hosts::instance::{InstanceRequest, STALLS_PER_COMMAND_MAX};
+use escapement_domain::messages::command::{Command, Origin, Request};
+use escapement_domain::messages::record::Record;
+use escapement_domain::messages::response::{Accepted, Rejection};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::trigger_values::with_schedules;
 
 use super::expiries::Expiries;
 use super::pauses::Pauses;

@@ -5,15 +5,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Record;
-use escapement_domain::replica::placement::{Line, WaitNote};
-use escapement_domain::replica::{ClusterState, WAIT_NOTES_PER_COMMAND_MAX};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::placement::{Line, WaitNote};
+use escapement_domain::state::{ClusterState, WAIT_NOTES_PER_COMMAND_MAX};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// A shorter wait is never recorded.

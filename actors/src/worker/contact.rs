@@ -7,17 +7,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use escapement_domain::agent::instance::{
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Execution;
+use escapement_domain::hosts::instance::{
     Acceptance, InstanceRequest, Instances, RESPONSE_TIMEOUT, STALLS_PER_COMMAND_MAX,
 };
-use escapement_domain::agent::protocol::AttemptId;
-use escapement_domain::agent::{AgentId, AgentRequest, reboot};
-use escapement_domain::codec::Since;
-use escapement_domain::execution::state::Execution;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::hosts::protocol::AttemptId;
+use escapement_domain::hosts::{AgentId, AgentRequest, reboot};
+use escapement_domain::state::ClusterState;
 
 /// How long an agent is silent before it is offline.
 const OFFLINE_AFTER: Duration = Duration::from_secs(60);
@@ -280,7 +280,7 @@ impl Contact {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::identifier::TenantId;
+    use escapement_domain::base::identifier::TenantId;
 
     use super::*;
 

@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::command::LeaseEnd;
-use escapement_domain::execution::state::{Execution, Holder};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::lease::OVERRUN_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::{Execution, Holder};
+use escapement_domain::messages::command::LeaseEnd;
+use escapement_domain::placement::lease::OVERRUN_MAX;
+use escapement_domain::state::ClusterState;
 
 /// How long after a timeout heartbeats return an expired lease instead of `cancel`. The SDKs of release 0.3.0 pass whichever they
 /// see first on to the job, as the reason to stop.

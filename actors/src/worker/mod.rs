@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::identifier::{Incarnation, NodeId};
+use escapement_domain::base::identifier::{Incarnation, NodeId};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
@@ -32,7 +32,7 @@ pub use self::length::{default_lease, shortest_lease};
 use crate::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, SubmitError,
 };
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::ports::{Clock, Log};
 use crate::supervisor::Supervised;
 

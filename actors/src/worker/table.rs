@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use escapement_domain::identifier::{Incarnation, NodeId};
-use escapement_domain::replica::placement::{Condition, Workers};
+use escapement_domain::base::identifier::{Incarnation, NodeId};
+use escapement_domain::placement::{Condition, Workers};
 
 /// Maximum number of expired workers remembered. The oldest incarnations are dropped first.
 const EXPIRED_MAX: usize = 4_096;

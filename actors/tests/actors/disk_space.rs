@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use escapement_actors::intent::{Intent, Submission, SubmitError};
 use escapement_actors::ports::{DiskMonitor, DiskUse, Space};
-use escapement_domain::command::Request;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::response::Accepted;
-use escapement_domain::task::definition::{Definition, Misfire, MisfirePolicy};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::Accepted;
+use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy};
 
 use crate::cluster::{EndKind, TestCluster, at, every, noop, once, scripted};
 use crate::stage::{play, until};
@@ -70,7 +70,7 @@ fn a_full_disk_rejects_new_work_and_lets_running_work_finish() {
                     TaskId(9),
                     Request::PauseTask {
                         task: TaskId(9),
-                        terms: escapement_domain::task::state::PauseTerms::NONE,
+                        terms: escapement_domain::tasks::state::PauseTerms::NONE,
                     },
                 ),
             )

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
-use escapement_domain::command::{AttemptOutcome, Request};
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{NodeId, TaskId};
-use escapement_domain::task::definition::{Definition, Delivery, Overlap};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{NodeId, TaskId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::command::{AttemptOutcome, Request};
+use escapement_domain::tasks::definition::{Definition, Delivery, Overlap};
 
 use crate::cluster::{EndKind, TestCluster, every, noop, once, scripted};
 use crate::stage::{play, until};
@@ -286,7 +286,7 @@ fn an_oversized_error_is_truncated_and_reported() {
         until(|| last_status(&cluster, task) == Some(Status::Failed)).await;
         let lengths: Vec<usize> =
             cluster.shared.requests().iter().flat_map(errors_of).map(|error| error.len()).collect();
-        assert_eq!(lengths, [escapement_domain::limits::ERROR_BYTES_MAX]);
+        assert_eq!(lengths, [escapement_domain::base::limits::ERROR_BYTES_MAX]);
     });
 }
 

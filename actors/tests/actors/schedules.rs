@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use escapement_actors::intent::{Intent, SubmitError};
-use escapement_domain::command::{Command, NewTask, OccurrenceOverride, Origin, Request};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::response::Accepted;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::command::{Command, NewTask, OccurrenceOverride, Origin, Request};
+use escapement_domain::messages::response::Accepted;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
-use escapement_domain::task::definition::{Definition, Misfire, MisfirePolicy, Overlap};
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy, Overlap};
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_domain::tasks::sealed::Sealed;
 
 use crate::cluster::{TestCluster, at, every, noop};
 use crate::stage::{BEGIN, play, until};

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::task::definition::{Definition, Misfire, MisfirePolicy, Overlap, Retry};
-use escapement_domain::task::state::Phase;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::command::Request;
+use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy, Overlap, Retry};
+use escapement_domain::tasks::state::Phase;
 
 use parking_lot::Mutex;
 

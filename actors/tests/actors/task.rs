@@ -6,12 +6,12 @@ use std::time::Duration;
 use escapement_actors::intent::{Draft, Intent, Submission, SubmitError};
 use escapement_actors::ports::Clock as _;
 use escapement_actors::worker::clocks::ClockWatch;
-use escapement_domain::command::{Client, Idempotency, OccurrenceOverride, Request};
-use escapement_domain::identifier::{CommandId, NodeId, TaskId};
-use escapement_domain::response::{Accepted, CommandResponse, Rejection};
-use escapement_domain::task::definition::{Definition, Overlap};
-use escapement_domain::task::trigger::{Dst, IfPast, Syntax, Trigger};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{CommandId, NodeId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::command::{Client, Idempotency, OccurrenceOverride, Request};
+use escapement_domain::messages::response::{Accepted, CommandResponse, Rejection};
+use escapement_domain::tasks::definition::{Definition, Overlap};
+use escapement_domain::tasks::trigger::{Dst, IfPast, Syntax, Trigger};
 
 use crate::cluster::{TestCluster, at, every, noop, once};
 use crate::stage::{play, until};
@@ -109,7 +109,7 @@ fn a_due_moved_occurrence_is_settled_before_its_task_is_changed_or_deleted() {
                     1,
                     Intent::OfTask(
                         task,
-                        Request::PauseTask { task, terms: escapement_domain::task::state::PauseTerms::NONE },
+                        Request::PauseTask { task, terms: escapement_domain::tasks::state::PauseTerms::NONE },
                     ),
                 )
                 .await,
@@ -141,7 +141,7 @@ fn an_occurrence_due_in_flight_is_settled_and_the_command_retried_under_its_id()
             1,
             Intent::OfTask(
                 task,
-                Request::PauseTask { task, terms: escapement_domain::task::state::PauseTerms::NONE },
+                Request::PauseTask { task, terms: escapement_domain::tasks::state::PauseTerms::NONE },
             ),
         );
         let other = async {

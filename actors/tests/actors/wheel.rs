@@ -5,15 +5,15 @@ use std::time::Duration;
 use escapement_actors::intent::{Draft, Intent};
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
 use escapement_actors::task::parts;
-use escapement_domain::command::{Command, NewTask, Origin, Request};
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{NodeId, TaskId};
-use escapement_domain::task::definition::{Definition, Misfire, MisfirePolicy, Overlap, Retry};
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::state::Phase;
-use escapement_domain::task::trigger::{IfPast, Trigger};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{NodeId, TaskId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::command::{Command, NewTask, Origin, Request};
+use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy, Overlap, Retry};
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::state::Phase;
+use escapement_domain::tasks::trigger::{IfPast, Trigger};
 
 use crate::cluster::{EndKind, TestCluster, at, every, noop, once, scripted};
 use crate::stage::{BEGIN, play, until};
@@ -186,7 +186,7 @@ fn a_paused_task_does_not_fire_and_a_resumed_one_does() {
                 1,
                 Intent::OfTask(
                     task,
-                    Request::PauseTask { task, terms: escapement_domain::task::state::PauseTerms::NONE },
+                    Request::PauseTask { task, terms: escapement_domain::tasks::state::PauseTerms::NONE },
                 ),
             )
             .await

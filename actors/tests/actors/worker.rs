@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use escapement_actors::intent::{Intent, Renewal, Renewed};
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Programs, Request, WorkerCapabilities};
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{Incarnation, NodeId};
-use escapement_domain::replica::placement::Condition;
-use escapement_domain::response::Rejection;
-use escapement_domain::task::definition::{Definition, Delivery};
+use escapement_domain::base::identifier::{Incarnation, NodeId};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::command::{Programs, Request, WorkerCapabilities};
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::placement::Condition;
+use escapement_domain::tasks::definition::{Definition, Delivery};
 
 use crate::cluster::{AttemptEvent, EndKind, TestCluster, once, scripted};
 use crate::stage::{BEGIN, play, until};
@@ -191,7 +191,7 @@ fn when_a_lease_runs_out_an_at_most_once_execution_is_lost() {
     play(async {
         let cluster = TestCluster::new(3, &[2]);
         cut_off(&cluster, Definition { delivery: Delivery::AtMostOnce, ..scripted(once(10)) }).await;
-        let task = escapement_domain::identifier::TaskId(7);
+        let task = escapement_domain::base::identifier::TaskId(7);
         until(|| cluster.task(task).is_some_and(|task| task.activity.last_execution.is_some())).await;
         let status = cluster.task(task).and_then(|task| task.activity.last_execution).map(|last| last.status);
         assert_eq!(status, Some(Status::Lost));
@@ -245,7 +245,7 @@ fn a_lost_attempt_restarts_elsewhere_within_five_seconds_and_never_concurrently(
 fn a_result_of_a_worker_that_was_lost_is_refused() {
     play(async {
         let cluster = TestCluster::new(1, &[]);
-        let report = escapement_domain::command::Report {
+        let report = escapement_domain::messages::command::Report {
             node: NodeId(9),
             incarnation: Incarnation(9),
             sequence: 1,

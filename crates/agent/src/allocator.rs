@@ -4,7 +4,7 @@ use std::ffi::c_long;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use mimalloc::sys::{mi_option_arena_purge_immediate_size, mi_option_arena_purge_min_size};
 
 /// Size of the allocator's smallest page.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_client::failure::with_causes;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
 use escapement_executor::InputArtifact;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};

@@ -14,9 +14,9 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use escapement_domain::agent::AgentEnd;
-use escapement_domain::agent::protocol::{AttemptId, MESSAGE_BYTES_MAX};
-use escapement_domain::codec;
+use escapement_domain::encoding::codec;
+use escapement_domain::hosts::AgentEnd;
+use escapement_domain::hosts::protocol::{AttemptId, MESSAGE_BYTES_MAX};
 use escapement_security::write_secret;
 use serde::{Deserialize, Serialize};
 

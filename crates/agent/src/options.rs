@@ -10,8 +10,8 @@ use escapement_actors::agent::USERS_FACT;
 use escapement_actors::output::OUTPUT_BYTES_MAX;
 use escapement_client::connection::{ConnectionOptions, parse_address};
 use escapement_client::failure::Failure;
-use escapement_domain::agent::{AgentReport, KUBERNETES_FACT};
-use escapement_domain::limits::{LABEL_BYTES_MAX, SLOTS_MAX};
+use escapement_domain::base::limits::{LABEL_BYTES_MAX, SLOTS_MAX};
+use escapement_domain::hosts::{AgentReport, KUBERNETES_FACT};
 use escapement_executor::{
     Cidr, ContainerRules, EnvDeny, FileRules, ProcessPolicy, ProcessRules, ProgramUser, Route, Sandbox,
 };

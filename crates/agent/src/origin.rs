@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use escapement_domain::record::Hash;
+use escapement_domain::messages::record::Hash;
 
 /// A hypervisor gives each virtual machine its own. Only root can read it.
 const MACHINE_ID_FILE: &str = "/sys/class/dmi/id/product_uuid";

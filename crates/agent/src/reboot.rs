@@ -1,14 +1,14 @@
-//! The record that an attempt [reboots](escapement_domain::agent::reboot) this host.
+//! The record that an attempt [reboots](escapement_domain::hosts::reboot) this host.
 //!
 //! Invariant: it is durable before the program starts, because nothing may reach the disk after that.
 
 use std::io;
 
 use escapement_actors::ports::{AttemptEnd, Clock as _};
-use escapement_domain::agent::protocol::AttemptId;
-use escapement_domain::agent::{AgentEnd, reboot};
-use escapement_domain::command::AttemptResult;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::hosts::protocol::AttemptId;
+use escapement_domain::hosts::{AgentEnd, reboot};
+use escapement_domain::messages::command::AttemptResult;
 use escapement_executor::procfs::boot_id;
 use escapement_node::clock::SystemClock;
 use escapement_security::write_secret;

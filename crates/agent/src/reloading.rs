@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 
 use escapement_client::failure::Failure;
-use escapement_domain::agent::AgentReport;
+use escapement_domain::hosts::AgentReport;
 use escapement_security::agent_credentials::AgentKey;
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;

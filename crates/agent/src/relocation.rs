@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::Clock as _;
-use escapement_domain::agent::AgentEnd;
-use escapement_domain::agent::protocol::AttemptId;
-use escapement_domain::command::AttemptOutcome;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::hosts::AgentEnd;
+use escapement_domain::hosts::protocol::AttemptId;
+use escapement_domain::messages::command::AttemptOutcome;
 use escapement_executor::procfs::boot_id;
 use escapement_node::clock::SystemClock;
 use parking_lot::Mutex;

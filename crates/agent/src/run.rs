@@ -10,8 +10,8 @@ use escapement_actors::agent::{AgentDependencies, LoanStore as _, Supervisors};
 use escapement_actors::concurrency;
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
-use escapement_domain::agent::AgentReport;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::hosts::AgentReport;
 use escapement_executor::{
     Callbacks, EgressRule, HttpExecutor, LauncherCommand, ProcessExecutor, keep_files_private,
     raise_open_file_limit,
@@ -26,13 +26,13 @@ use super::cluster::{HttpCluster, Nodes};
 use super::joining::{KEY_FILE, join, load_key};
 use super::journal::{PRIVATE, TRAVERSABLE, create_directory};
 use super::kubernetes::{Api, JobSupervisors, KeySecret};
-use super::ledger::DiskLedger;
 use super::options::{AgentConfig, RunOptions};
 use super::reloading::{ConfigSource, Reloader};
 use super::sampling::report_samples;
 use super::settings::HostSettings;
 use super::supervisors::DiskSupervisors;
 use super::workspaces::{WORKSPACES, remove_or_warn, sweeping_workspaces};
+use crate::loan_store::DiskLedger;
 use crate::{allocator, service_manager};
 
 /// How long a rejected agent waits for its killed attempts.

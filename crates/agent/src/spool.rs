@@ -9,9 +9,9 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::{ArtifactWriter, Clock as _, OutputChunk, OutputSink, OutputStream};
-use escapement_domain::agent::protocol::{Chunk, Stream, UPLOAD_BYTES_MAX};
-use escapement_domain::codec;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec;
+use escapement_domain::hosts::protocol::{Chunk, Stream, UPLOAD_BYTES_MAX};
 use escapement_node::clock::SystemClock;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;

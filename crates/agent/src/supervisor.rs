@@ -21,16 +21,16 @@ use escapement_actors::ports::{
     OutputStream,
 };
 use escapement_client::failure::with_causes;
-use escapement_domain::agent::AgentEnd;
-use escapement_domain::agent::protocol::{AttemptId, MESSAGE_BYTES_MAX, Order};
-use escapement_domain::codec;
-use escapement_domain::command::AttemptResult;
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::replica::chains::AttemptValues;
-use escapement_domain::task::action::{Action, Completion};
-use escapement_domain::task::script::may_be_program;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::dependencies::rules::chains::AttemptValues;
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::hosts::AgentEnd;
+use escapement_domain::hosts::protocol::{AttemptId, MESSAGE_BYTES_MAX, Order};
+use escapement_domain::messages::command::AttemptResult;
+use escapement_domain::tasks::action::{Action, Completion};
+use escapement_domain::tasks::script::may_be_program;
 use escapement_executor::{
     Callbacks, Cidr, EgressRule, ExecutorOptions, ProcessDefaults, ProcessPolicy, executors,
     keep_files_private,

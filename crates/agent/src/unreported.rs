@@ -8,9 +8,9 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
 
-use escapement_domain::agent::AgentEnd;
-use escapement_domain::agent::protocol::MESSAGE_BYTES_MAX;
-use escapement_domain::codec;
+use escapement_domain::encoding::codec;
+use escapement_domain::hosts::AgentEnd;
+use escapement_domain::hosts::protocol::MESSAGE_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::time::timeout;

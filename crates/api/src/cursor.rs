@@ -4,7 +4,7 @@
 //! list, tenant or filter is rejected instead of misread. This guards against mistakes, not forgery: a forged
 //! cursor can only name a position in a list that its holder may read anyway.
 
-use escapement_domain::collecting::SharedSort as _;
+use escapement_domain::base::collecting::SharedSort as _;
 use escapement_responses::List;
 use sha2::{Digest as _, Sha256};
 

@@ -5,7 +5,7 @@
 //!
 //! The first path that matches wins, so a fixed segment is listed before a parameter in the same place.
 
-use escapement_domain::agent::protocol::MESSAGE_BYTES_MAX;
+use escapement_domain::hosts::protocol::MESSAGE_BYTES_MAX;
 use escapement_security::Permission::{
     Audit, AuditAllTenants, ChangeTasks, CreateTasks, DrainAgents, ManageAgents, ManageCalendars,
     ManageCluster, ManageHooks, ManageLegalHolds, ManageLimits, ManageNotifications, ManageQueues,

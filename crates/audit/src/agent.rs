@@ -1,9 +1,9 @@
 //! Events of agents and join tokens as readable JSON. The digests of keys and tokens are never included.
 
-use escapement_domain::agent::instance::InstanceFact;
-use escapement_domain::agent::loan::{LoanEvent, LoanFact};
-use escapement_domain::agent::{AgentEvent, AgentReport};
-use escapement_domain::event::Event;
+use escapement_domain::hosts::instance::InstanceFact;
+use escapement_domain::hosts::loan::{LoanEvent, LoanFact};
+use escapement_domain::hosts::{AgentEvent, AgentReport};
+use escapement_domain::messages::event::Event;
 use serde_json::{Value, json};
 
 use super::definition::instant;

@@ -1,6 +1,6 @@
 //! Alert rule events as readable JSON.
 
-use escapement_domain::alert::{AlertEvent, AlertFinding};
+use escapement_domain::monitoring::alert::{AlertEvent, AlertFinding};
 use serde_json::{Value, json};
 
 pub(crate) fn alert_data(event: &AlertEvent) -> Value {

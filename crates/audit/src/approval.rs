@@ -7,16 +7,18 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use escapement_domain::approval::{CALL_TREE_ENTRIES_MAX, CoveredArtifact, StepPath, artifacts_digest};
-use escapement_domain::event::Event;
-use escapement_domain::execution::artifact::Artifact;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::limits::CALL_DEPTH_MAX;
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::{ApprovalSubject, KeptStep, Plan, WorkflowEvent};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::limits::CALL_DEPTH_MAX;
+use escapement_domain::executions::artifact::Artifact;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::approval::{
+    CALL_TREE_ENTRIES_MAX, CoveredArtifact, StepPath, artifacts_digest,
+};
+use escapement_domain::workflows::{ApprovalSubject, KeptStep, Plan, WorkflowEvent};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

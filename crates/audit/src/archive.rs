@@ -15,12 +15,12 @@ use escapement_actors::event_log::{EventLog, StoredBase};
 use escapement_actors::persistence::{Failure, HashChainError};
 use escapement_actors::ports::{Files, Storage};
 use escapement_actors::projection::checkpoints;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::{ChainHead, Hash};
-use escapement_domain::replica::CLUSTER_TENANT;
-use escapement_domain::shard::{ShardFact, original_of};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{ChainHead, Hash};
+use escapement_domain::state::CLUSTER_TENANT;
+use escapement_domain::tenants::shard::{ShardFact, original_of};
 use escapement_security::DataKeys;
 use escapement_store::{
     ArchiveLocation, DiskFiles, OpenError, SledStorage, StorageOptions, keys_from_recorded_master_key,

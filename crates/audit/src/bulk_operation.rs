@@ -1,7 +1,7 @@
 //! The events of bulk operations as JSON.
 
-use escapement_domain::bulk_operation::BulkEvent;
-use escapement_domain::execution::filter::ExecutionFilter;
+use escapement_domain::executions::bulk_operation::BulkEvent;
+use escapement_domain::executions::filter::ExecutionFilter;
 use serde_json::{Value, json};
 
 /// The conditions of a filter, named like the API's query parameters. Only the dashboard sets `blocked`.

@@ -1,7 +1,7 @@
 //! The JSON of events about dates.
 
-use escapement_domain::by_date::{Answer, DateEvent};
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::dependencies::by_date::{Answer, DateEvent};
 use serde_json::{Value, json};
 
 pub(crate) fn date_data(event: &DateEvent) -> Value {

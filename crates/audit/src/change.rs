@@ -1,9 +1,9 @@
 //! Renders the events about changes and waits. An earlier value is not shown, because it may have credentials.
 
-use escapement_domain::change::ChangeEvent;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::replica::placement::{WaitNote, WaitsFor};
-use escapement_domain::test_exemption::ExemptionChange;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::executions::test_exemption::ExemptionChange;
+use escapement_domain::placement::{WaitNote, WaitsFor};
+use escapement_domain::tasks::change::ChangeEvent;
 use serde_json::{Value, json};
 
 pub(super) fn change_data(event: &ChangeEvent) -> Value {

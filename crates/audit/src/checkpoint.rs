@@ -3,9 +3,9 @@
 //! Anyone who can write to a node's disk can forge a whole hash chain. A checkpoint stored elsewhere exposes
 //! that, and the cluster's signature proves that the cluster issued it.
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Hash;
-use escapement_domain::shard::{copy_name, original_of};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::tenants::shard::{copy_name, original_of};
 use escapement_formats::json;
 use escapement_security::is_signed_by;
 use serde::Deserialize;

@@ -1,6 +1,6 @@
 //! Events of deadlines as readable JSON.
 
-use escapement_domain::deadline::DeadlineEvent;
+use escapement_domain::monitoring::deadline::DeadlineEvent;
 use serde_json::{Value, json};
 
 pub(crate) fn deadline_data(event: &DeadlineEvent) -> Value {

@@ -1,12 +1,12 @@
 //! Task definitions and calendars as audit JSON.
 
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
-use escapement_domain::task::parameter_kinds::concealed;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::parameter_kinds::concealed;
+use escapement_domain::tasks::sealed::Sealed;
 use serde_json::{Value, json};
 
-pub use escapement_documents::tasks::definition_json;
+pub use escapement_task_files::tasks::definition_json;
 
 /// Renders the definition in an envelope, or its size if it cannot be decoded.
 pub(crate) fn sealed_definition(sealed: &Sealed) -> Value {

@@ -3,14 +3,14 @@
 //! Slots and other positions that only the replicated state needs are left out: the hash covers the stored
 //! bytes, not this.
 
-use escapement_domain::command::{OccurrenceOverride, Programs, WorkerCapabilities};
-use escapement_domain::event::{
+use escapement_domain::executions::inputs::StartOptions;
+use escapement_domain::executions::state::{CancelCause, Holder};
+use escapement_domain::messages::command::{OccurrenceOverride, Programs, WorkerCapabilities};
+use escapement_domain::messages::event::{
     AttemptEnded, CorrectionEvent, Distribution, Event, ReleaseCause, RequeueCause, SkipReason,
 };
-use escapement_domain::execution::binding::StartOptions;
-use escapement_domain::execution::state::{CancelCause, Holder};
-use escapement_domain::legal_hold::LegalHoldEvent;
-use escapement_domain::response::{Accepted, CommandResponse};
+use escapement_domain::messages::response::{Accepted, CommandResponse};
+use escapement_domain::tenants::legal_hold::LegalHoldEvent;
 use serde_json::{Map, Value, json};
 
 use super::agent::{agent_data, with_loan};
@@ -81,7 +81,7 @@ pub(crate) fn event_data(event: &Event) -> Value {
             "part": part.part,
             "is_last": part.is_last,
             "is_base": part.is_base,
-            "bytes": part.content.as_ref().map_or(0, escapement_domain::task::sealed::Sealed::size),
+            "bytes": part.content.as_ref().map_or(0, escapement_domain::tasks::sealed::Sealed::size),
         }),
         Event::Change(event, _) => super::change::change_data(event),
         Event::Memory(event, _) => super::placement::memory_data(event),
@@ -134,7 +134,7 @@ fn correcting_data(what: &CorrectionEvent) -> Value {
             json!({ "token_offset": token_offset, "has_files": has_files })
         }
         CorrectionEvent::Shard { shard, check, .. } => {
-            json!({ "shard": shard, "waiting": *check == escapement_domain::event::ShardCheck::Waiting })
+            json!({ "shard": shard, "waiting": *check == escapement_domain::messages::event::ShardCheck::Waiting })
         }
         CorrectionEvent::Task { task, next, .. } => {
             json!({ "task_id": task.to_string(), "next_fire_at": instant(*next) })

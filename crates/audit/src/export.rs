@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use escapement_actors::event_log::merged_from;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
 
 use super::archive::{Archive, AuditError};
 use super::json::{AuditEvent, write_csv_head};

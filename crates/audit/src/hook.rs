@@ -1,7 +1,7 @@
 //! The JSON of the events of hooks. It never contains their credentials.
 
-use escapement_domain::hook::HookEvent;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::starts::hook::HookEvent;
 use serde_json::{Value, json};
 
 pub(crate) fn hook_data(event: &HookEvent) -> Value {

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use escapement_actors::event_log::{EventLog, merged_from};
 use escapement_actors::persistence::HashChainError;
 use escapement_actors::projection::Checkpoint;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::ChainHead;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::ChainHead;
 
 /// The heads of the hash chains, excluding the events of an interrupted write. `reached` is how far the read
 /// models had got.

@@ -5,7 +5,7 @@
 
 use std::io::{self, Write};
 
-use escapement_domain::record::Record;
+use escapement_domain::messages::record::Record;
 use escapement_formats::csv::{self, Quoting};
 use serde::Serialize;
 use serde_json::Value;

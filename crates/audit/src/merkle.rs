@@ -3,7 +3,7 @@
 //!
 //! Does not contain: the choice of records, or what their hashes cover.
 
-use escapement_domain::record::Hash;
+use escapement_domain::messages::record::Hash;
 use sha2::{Digest as _, Sha256};
 
 /// A tree that grows to the right. It keeps one hash for each power of two in its size.

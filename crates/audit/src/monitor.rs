@@ -1,8 +1,8 @@
 //! Monitor events as readable JSON.
 
-use escapement_domain::identifier::CommandId;
-use escapement_domain::monitor::MonitorEvent;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::identifier::CommandId;
+use escapement_domain::monitoring::monitor::MonitorEvent;
 use serde_json::{Value, json};
 
 use super::definition::{instant, sealed_text};

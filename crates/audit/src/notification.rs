@@ -1,9 +1,9 @@
 //! Notification events as readable JSON. The delivery channel is not included.
 
-use escapement_domain::execution::cause::Cause;
-use escapement_domain::incident::{IncidentEvent, Log, Subject};
-use escapement_domain::notification::{Delivery, NotificationEvent};
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::executions::cause::Cause;
+use escapement_domain::monitoring::incident::{IncidentEvent, Log, Subject};
+use escapement_domain::monitoring::notification::{Delivery, NotificationEvent};
 use serde_json::{Value, json};
 
 use super::definition::instant;

@@ -1,6 +1,6 @@
 //! The JSON of the origin of an execution.
 
-use escapement_domain::execution::state::Occurrence;
+use escapement_domain::executions::state::Occurrence;
 use serde_json::{Value, json};
 
 pub(crate) fn trigger(occurrence: Occurrence) -> &'static str {

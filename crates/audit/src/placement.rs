@@ -1,9 +1,9 @@
 //! Events of pools, limits, queues, breakers and drained nodes as readable JSON.
 
-use escapement_domain::configuration::SettingChange;
-use escapement_domain::event::PlacementEvent;
-use escapement_domain::memory::MemoryEvent;
-use escapement_domain::replica::placement::ConcurrencyLimit;
+use escapement_domain::messages::event::PlacementEvent;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::placement::configuration::SettingChange;
+use escapement_domain::tenants::memory::MemoryEvent;
 use serde_json::{Value, json};
 
 use super::definition::instant;

@@ -4,15 +4,15 @@ use std::io::Write;
 
 use escapement_actors::event_log::merged;
 use escapement_actors::projection::{Until, replay_with};
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::shard::original_of;
-use escapement_domain::task::state::{Phase, Task};
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::{Phase, Task};
+use escapement_domain::tenants::shard::original_of;
 use serde_json::{Value, json};
 
 use super::archive::{Archive, AuditError};

@@ -1,7 +1,7 @@
 //! Manual changes to chain runs, as readable JSON.
 
-use escapement_domain::event::{EndedStep, RunEvent};
-use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::messages::event::{EndedStep, RunEvent};
 use serde_json::{Value, json};
 
 use super::definition::sealed_text;

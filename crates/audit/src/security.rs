@@ -1,7 +1,7 @@
 //! Events of secrets, API keys and tokens as readable JSON. Their values are never included.
 
-use escapement_domain::activity::{Activity, ActivityKind, SignIn};
-use escapement_domain::security::{EncryptedKind, SecurityEvent};
+use escapement_domain::tenants::activity::{Activity, ActivityKind, SignIn};
+use escapement_domain::tenants::security::{EncryptedKind, SecurityEvent};
 use escapement_security::KeyId;
 use serde_json::{Value, json};
 

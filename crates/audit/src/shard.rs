@@ -2,7 +2,7 @@
 //!
 //! Does not contain: a tenant's state or an attempt's result, which may hold secrets.
 
-use escapement_domain::shard::{ShardEvent, ShardFact};
+use escapement_domain::tenants::shard::{ShardEvent, ShardFact};
 use serde_json::{Value, json};
 
 pub(crate) fn shard_data(event: &ShardEvent) -> Value {

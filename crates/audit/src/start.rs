@@ -1,7 +1,7 @@
 //! The events about starts, leases, holds and enforced calendars as JSON.
 
-use escapement_domain::lease::LeaseEvent;
-use escapement_domain::start::{StartEvent, StartedJob};
+use escapement_domain::placement::lease::LeaseEvent;
+use escapement_domain::starts::{StartEvent, StartedJob};
 use serde_json::{Value, json};
 
 use crate::definition::sealed_text;

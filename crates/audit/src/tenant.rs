@@ -1,6 +1,6 @@
 //! Tenant events as readable JSON.
 
-use escapement_domain::tenant::TenantEvent;
+use escapement_domain::tenants::deletion::TenantEvent;
 use serde_json::{Value, json};
 
 pub(crate) fn tenant_data(event: &TenantEvent) -> Value {

@@ -8,23 +8,23 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::event_log::{EventLog, put_block};
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::persistence::HashChainErrorKind;
 use escapement_actors::ports::{Files, Storage, Tree, Write};
 use escapement_actors::projection::{Projections, dump};
-use escapement_domain::command::{
+use escapement_domain::base::identifier::{CommandId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::command::{
     AttemptOutcome, AttemptResult, Client, Command, Due, NewTask, Origin, Programs, Report, Request,
     WorkerCapabilities,
 };
-use escapement_domain::identifier::{CommandId, Incarnation, NodeId, TaskId, TenantId};
-use escapement_domain::record::{ChainHead, Hash};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::action::{Action, Completion, HttpAction};
-use escapement_domain::task::definition::{Definition, Overlap, Retry, WorkKind};
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::messages::record::{ChainHead, Hash};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::action::{Action, Completion, HttpAction};
+use escapement_domain::tasks::definition::{Definition, Overlap, Retry, WorkKind};
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
 use escapement_store::{DiskFiles, MemoryFiles, MemoryStorage, SledStorage, StorageOptions};
 use serde_json::Value;
 
@@ -150,7 +150,7 @@ fn run_workload(machine: Arc<LocalReplica>) {
     }
     driver.client(
         "acme",
-        Request::PauseTask { task: TaskId(2), terms: escapement_domain::task::state::PauseTerms::NONE },
+        Request::PauseTask { task: TaskId(2), terms: escapement_domain::tasks::state::PauseTerms::NONE },
     );
 }
 

@@ -1,6 +1,6 @@
 //! The JSON of the events of timers.
 
-use escapement_domain::timer::TimerEvent;
+use escapement_domain::timers::TimerEvent;
 use serde_json::{Value, json};
 
 use super::definition::sealed_text;

@@ -11,10 +11,10 @@
 use escapement_actors::event_log::arrival_begin;
 use escapement_actors::event_log::merged;
 use escapement_actors::persistence::{HashChainError, HashChainErrorKind};
-use escapement_domain::event::Event;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::shard::ShardFact;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{ChainHead, Record};
+use escapement_domain::tenants::shard::ShardFact;
 
 use super::archive::{Archive, AuditError};
 

@@ -1,10 +1,10 @@
 //! The events of workflows, and the values that are bound to an execution, as readable JSON.
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::counting::RunKind;
-use escapement_domain::event::Event;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::workflow::{KeptStep, WorkflowEvent};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::messages::event::Event;
+use escapement_domain::starts::counting::RunKind;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::workflows::{KeptStep, WorkflowEvent};
 use serde_json::{Map, Value, json};
 
 use super::definition::sealed_text;
@@ -66,7 +66,7 @@ fn kept_data(kept: &KeptStep, name: Option<&str>) -> Value {
     let results = kept.results.iter().map(|(item, result)| (item.to_string(), sealed_text(result)));
     let mut data = json!({
         "step": name,
-        "status": kept.status.map(escapement_domain::execution::state::Status::name),
+        "status": kept.status.map(escapement_domain::executions::state::Status::name),
         "items": kept.items,
         "succeeded_items": kept.succeeded,
         "results": results.collect_tree::<Map<String, Value>>(),

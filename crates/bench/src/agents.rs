@@ -11,14 +11,14 @@ use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::{self, RandomBits, Stopwatch};
-use escapement_domain::agent::protocol::{
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec;
+use escapement_domain::hosts::protocol::{
     AttemptId, AttemptReport, MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX,
 };
-use escapement_domain::agent::{AgentEnd, AgentReport, Labels};
-use escapement_domain::codec;
-use escapement_domain::command::{AttemptOutcome, AttemptResult, Programs, WorkerCapabilities};
-use escapement_domain::identifier::TenantId;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::hosts::{AgentEnd, AgentReport, Labels};
+use escapement_domain::messages::command::{AttemptOutcome, AttemptResult, Programs, WorkerCapabilities};
 use escapement_security::agent_credentials::{AgentKey, JoinTokenText};
 use futures::future::try_join_all;
 use reqwest::StatusCode;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use escapement_client::failure::Failure;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
 
 use super::fires::{completion_timeout, create_due_together, summarize_fires};
 use super::load::{Load, sleep_until};

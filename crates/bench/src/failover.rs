@@ -8,8 +8,8 @@ use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use serde_json::{Value, json};
 
 use super::load::{Load, from_now, sleep_until};

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use escapement_client::failure::Failure;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use super::load::{Fire, Load, from_now, sleep_until};

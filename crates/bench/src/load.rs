@@ -10,9 +10,9 @@ use escapement_client::connection::Connection;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::BULK_TASKS_MAX;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::BULK_TASKS_MAX;
+use escapement_domain::base::timestamp::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use super::fires::{completion_timeout, summarize_fires};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::Stopwatch;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -10,7 +10,7 @@ use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_responses::tenants::{TenantMove, TenantPhase};
 use serde::Serialize;
 use serde_json::{Value, json};

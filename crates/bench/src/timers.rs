@@ -7,7 +7,7 @@ use std::time::Duration;
 use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::system;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use serde_json::json;
 
 use super::fires::{completion_timeout, once, summarize_fires};

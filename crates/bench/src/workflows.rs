@@ -6,9 +6,9 @@ use std::time::Duration;
 use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::limits::MATRIX_ITEMS_MAX;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::limits::MATRIX_ITEMS_MAX;
+use escapement_domain::base::timestamp::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::creates::definition;

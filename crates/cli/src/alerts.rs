@@ -9,9 +9,9 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, json_text, note, or_empty, short_time};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::zone::Zone;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::alerts::AlertTrial;
 use escapement_responses::received::Alert;
 use escapement_service::alerts::{AlertMetric, AlertRule};
@@ -252,7 +252,7 @@ impl AlertCommand {
                     let is_testable = |(metric_name, known): &(&str, AlertMetric)| {
                         *metric_name == saved.metric && known.is_on_record()
                     };
-                    let hint = if saved.pointer.is_some() || AlertMetric::WORDS.iter().any(is_testable) {
+                    let hint = if saved.pointer.is_some() || AlertMetric::NAMES.iter().any(is_testable) {
                         format!("; test it against history: escapement alert test {name}")
                     } else {
                         String::new()

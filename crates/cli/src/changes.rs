@@ -9,9 +9,9 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
-use escapement_documents::tasks::changed_fields;
 use escapement_responses::List;
 use escapement_responses::changes::{ChangePart, RecordedChange, Undo};
+use escapement_task_files::tasks::changed_fields;
 
 use crate::tasks::files::action_difference::{definition_difference, mask_note};
 use crate::tasks::task_ref::TaskRef;

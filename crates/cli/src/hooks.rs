@@ -8,7 +8,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, pairs, short_time};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::base::collecting::CollectTree as _;
 use escapement_responses::hooks::Hook;
 use escapement_service::hooks::input::HookDefinition;
 

@@ -16,7 +16,7 @@ use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, json_text, note, or_dash, short_time};
 use escapement_client::table::{Narrow, Table, shortened, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
 use escapement_responses::test_results::{FlakyTests, TestCase, TestCounts, TestHistory, TestResults};
 use escapement_service::test_results::{CaseCounts, CaseGroup, CaseStatus};
 

@@ -6,7 +6,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, or_dash, short_time};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_formats::duration;
 use escapement_responses::received::Task;
 use escapement_responses::timers::Timer;

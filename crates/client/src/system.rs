@@ -6,8 +6,8 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use escapement_actors::ports::Entropy;
-use escapement_domain::identifier::CommandId;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::CommandId;
+use escapement_domain::base::timestamp::Timestamp;
 
 /// Returns the wall-clock time.
 #[expect(

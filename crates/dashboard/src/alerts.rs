@@ -1,10 +1,10 @@
 //! The alerts page: alert rules and their active alerts.
 
 use askama::Template;
-use escapement_domain::alert::AlertFinding;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::alert::AlertFinding;
 use escapement_security::Permission;
 use escapement_service::AlertView;
 use escapement_service::alerts::{AlertMetric, AlertRule, HostMetric, MetricRule, ResultRule};

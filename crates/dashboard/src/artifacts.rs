@@ -2,8 +2,8 @@
 
 use askama::Template;
 use escapement_api::handlers::executions::artifacts::respond_with_file;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::item_label;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::workflows::item_label;
 use escapement_service::executions::artifacts::{ArtifactQuery, ArtifactView};
 
 use super::frame::{Frame, Page, Visitor, encoded};

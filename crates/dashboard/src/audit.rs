@@ -5,9 +5,9 @@ mod sentence;
 
 use askama::Template;
 use escapement_audit::json::AuditEvent;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::record::Record;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
 use escapement_service::audit::task_names::replaced_definition;
 use escapement_service::read_models::EventQuery;
 use escapement_service::{Caller, Consistency};

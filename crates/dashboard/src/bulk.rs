@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::bulk_operation::{BulkAction, BulkOperation};
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::bulk_operation::{BulkAction, BulkOperation};
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::Status;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use escapement_api::request::Parameters;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Status;
 use escapement_service::ServiceError;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::runs::{RunStatus, RunView, StepView};

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_audit::definition_json;
-use escapement_documents::tasks::minimal_fields;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::tasks::definition::Definition;
 use escapement_formats::lines;
 use escapement_service::DefinitionVersion;
+use escapement_task_files::tasks::minimal_fields;
 use serde_json::Value;
 
 use super::frame::Visitor;

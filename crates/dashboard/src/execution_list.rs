@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use actix_web::http::StatusCode;
 use askama::Template;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::parameter_kinds::concealed;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_security::Permission;
 use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow};

@@ -1,9 +1,9 @@
 //! The failed executions of a task, grouped by cause.
 
 use askama::Template;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
 use escapement_service::executions::failure_groups::{FailureGroup, FailureGroups};
 use escapement_service::read_models::ExecutionQuery;
 

@@ -1,8 +1,8 @@
 //! Formats times, durations and statuses for the pages.
 
 use chrono::Timelike as _;
-use escapement_domain::execution::state::Status;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::state::Status;
 
 /// A formatted timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]

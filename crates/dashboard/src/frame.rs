@@ -18,7 +18,7 @@ use askama::filters::{Escaper as _, Html, HtmlSafe};
 use escapement_api::middleware::entry::Shared;
 use escapement_api::problem::Problem;
 use escapement_api::request::Call;
-use escapement_domain::command::Idempotency;
+use escapement_domain::messages::command::Idempotency;
 use escapement_security::{Permission, Role};
 use escapement_service::access::ScopedNames;
 use escapement_service::{Caller, ServiceError, TaskView};

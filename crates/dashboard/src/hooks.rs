@@ -1,7 +1,7 @@
 //! The hooks page. It shows no URLs, because they are credentials.
 
 use askama::Template;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_security::Permission;
 use escapement_service::hooks::HookView;
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use askama::Template;
-use escapement_domain::agent::{Labels, is_node_host};
-use escapement_domain::collecting::SharedSort as _;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::hosts::{Labels, is_node_host};
 use escapement_security::Permission;
 use escapement_service::agents::{AgentAttemptView, AgentProblem, AgentView};
 

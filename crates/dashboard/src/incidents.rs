@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use actix_web::web::Form;
 use askama::Template;
-use escapement_domain::agent::is_node_host;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::incident::IncidentKind;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::hosts::is_node_host;
+use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_security::Permission;
 use escapement_service::notifications::IncidentView;
 use escapement_service::{Caller, Consistency, NotificationView};

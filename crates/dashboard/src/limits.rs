@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::limits::CAPACITY_MAX;
-use escapement_domain::replica::placement::{BreakerState, ConcurrencyLimit};
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::limits::CAPACITY_MAX;
+use escapement_domain::placement::{BreakerState, ConcurrencyLimit};
 use escapement_security::Permission;
 use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder};
 use escapement_service::{BreakerView, GateKind, GateView, QueueView, QuotaView, TaskFilter, WorkerView};

@@ -3,7 +3,7 @@
 pub(crate) mod list;
 pub(crate) mod ping_url;
 
-use escapement_domain::monitor::{MonitorState, PingKind};
+use escapement_domain::monitoring::monitor::{MonitorState, PingKind};
 use escapement_service::monitors::MonitorView;
 
 use super::formatting::DisplayTime;

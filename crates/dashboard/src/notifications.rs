@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::IncidentKind;
-use escapement_domain::notification::Delivery;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::incident::IncidentKind;
+use escapement_domain::monitoring::notification::Delivery;
 use escapement_responses::notifications::Destination;
 use escapement_security::Permission;
 use escapement_service::notifications::{Channel, DestinationView, IncidentView, Rule, UndeliveredView};

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use askama::Template;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Entry;
-use escapement_domain::replica::placement::BreakerState;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
+use escapement_domain::monitoring::ledger::Entry;
+use escapement_domain::placement::BreakerState;
 use escapement_security::Permission;
 use escapement_service::problems::Problems;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};

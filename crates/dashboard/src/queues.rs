@@ -3,10 +3,10 @@
 use askama::Template;
 use escapement_api::middleware::forwarding::queue_details;
 use escapement_api::problem::Problem;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::monitor::QUEUE as PING_QUEUE;
-use escapement_domain::replica::queue_counts::{QueueMetrics, Traffic};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::monitor::QUEUE as PING_QUEUE;
+use escapement_domain::placement::rules::queue_counts::{QueueMetrics, Traffic};
 use escapement_security::Permission;
 use escapement_service::limits::gate_input;
 

@@ -3,8 +3,8 @@
 
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::ledger::Counts;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::monitoring::ledger::Counts;
 use escapement_formats::json::ValidationError;
 use escapement_service::reports::statistics::{
     EXECUTIONS_MAX, ExecutionAggregates, Statistics, StatisticsQuery,

@@ -10,7 +10,7 @@ use escapement_api::middleware::entry::Shared;
 use escapement_api::pages::COOKIE;
 use escapement_api::problem::Problem;
 use escapement_api::site;
-use escapement_domain::activity::SignIn;
+use escapement_domain::tenants::activity::SignIn;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 

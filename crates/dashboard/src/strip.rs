@@ -1,8 +1,8 @@
 //! The chart of the last hour, day or week, including the current column: successes above the axis, failures
 //! below.
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
 use escapement_service::read_models::{ExecutionQuery, QUARTER};
 
 use super::formatting::counted;

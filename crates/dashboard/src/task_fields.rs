@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 
 use catalog::{Field, Section, TASK};
 use chrono_tz::Tz;
-use escapement_documents::files;
-use escapement_documents::tasks::written;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_formats::json::ValidationError;
 use escapement_formats::yaml;
+use escapement_task_files::files;
+use escapement_task_files::tasks::written;
 use serde_json::{Value, json};
 
 /// The fields of the form by their names.

@@ -12,14 +12,14 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chrono_tz::Tz;
 use escapement_api::problem::Problem;
 use escapement_audit::definition_json;
-use escapement_documents::tasks::{ValidatedTask, defaults, minimal_fields};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
 use escapement_formats::json::{self, ValidationError};
 use escapement_responses::tasks::task::Task;
 use escapement_security::Permission;
 use escapement_service::tasks::Occasion;
 use escapement_service::{ServiceError, TaskFilter, TaskView};
+use escapement_task_files::tasks::{ValidatedTask, defaults, minimal_fields};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 

@@ -3,7 +3,7 @@
 
 use askama::Template;
 use escapement_api::handlers::find_version;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
 use escapement_service::{Caller, Consistency, DefinitionVersion};
 
 use super::differences::{Difference, version_differences};

@@ -1,8 +1,8 @@
 //! The graph of a workflow's steps on its task's page.
 
-use escapement_domain::deadline::Deadline;
-use escapement_domain::workflow::Wait;
-use escapement_domain::workflow::{Plan, PlannedStep, StepWork};
+use escapement_domain::monitoring::deadline::Deadline;
+use escapement_domain::workflows::Wait;
+use escapement_domain::workflows::{Plan, PlannedStep, StepWork};
 use escapement_service::TaskView;
 
 use super::chain::{Chain, ChainStep};

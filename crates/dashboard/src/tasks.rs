@@ -15,16 +15,15 @@ use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_audit::definition_json;
-use escapement_documents::tasks::{defaults, lift_finally, minimal_fields, minimal_steps};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::deadline::{Deadline, DeadlineRule};
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::ledger::{Day, Verdict};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::executions::state::Status;
+use escapement_domain::monitoring::deadline::{Deadline, DeadlineRule};
+use escapement_domain::monitoring::ledger::{Day, Verdict};
 use escapement_domain::schedule::DisplayedInstant;
-use escapement_domain::start::Hold;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::trigger::Trigger;
+use escapement_domain::starts::Hold;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::{json, yaml};
 use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
@@ -32,6 +31,7 @@ use escapement_service::schedules::occurrence_input::pause_request;
 use escapement_service::tasks::condition::TaskCondition;
 use escapement_service::tasks::redaction::conceal;
 use escapement_service::{ServiceError, TaskState, TaskView};
+use escapement_task_files::tasks::{defaults, lift_finally, minimal_fields, minimal_steps};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -216,7 +216,7 @@ fn written(definition: &Value, visitor: &Visitor) -> String {
     let mut fields = definition.as_object().cloned().unwrap_or_default();
     let steps = fields.get_mut("steps").and_then(Value::as_object_mut).into_iter().flatten();
     for (_, step) in steps {
-        escapement_documents::tasks::written::rename_task_of_step(step, &|id| {
+        escapement_task_files::tasks::written::rename_task_of_step(step, &|id| {
             Some(task_name(visitor, id.parse().ok()?))
         });
     }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use askama::Template;
 use escapement_api::handlers::test_results::{cause, executions, respond_with_report, status};
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::state::Status;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::test_results::{CaseCause, CaseCounts, CaseStatus, MergedCase};
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use askama::Template;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_service::read_models::{AttemptEnding, ExecutionQuery, ExecutionRow};
 
 use super::execution_list::LIVE_COUNT_MAX;

@@ -6,11 +6,11 @@ pub(crate) mod form;
 
 use actix_web::web::Form;
 use askama::Template;
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::response::Rejection;
-use escapement_domain::timer::{Timer, TimerId, TimerRejection};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::timers::{Timer, TimerId, TimerRejection};
 use escapement_service::timers::TimerSummary;
 use escapement_service::{ServiceError, TaskView};
 use serde::Deserialize;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use chrono::{NaiveDate, Timelike as _};
-use escapement_domain::task::forecast::Peak;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::forecast::Peak;
 use escapement_service::ForecastQuery;
 
 use super::csv::table;

@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::workflow::Plan;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::state::Status;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::workflows::Plan;
 use escapement_service::Consistency;
 use escapement_service::LargeRead;
 use escapement_service::executions::causes::allows_failure;

@@ -11,11 +11,11 @@ use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor as _, OutputChunk, OutputSink,
 };
 use escapement_boxed::boxed;
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::limits::RESULT_BYTES_MAX;
-use escapement_domain::task::action::Action;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::limits::RESULT_BYTES_MAX;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::tasks::action::Action;
 use sha2::{Digest as _, Sha256};
 use tokio_util::sync::CancellationToken;
 

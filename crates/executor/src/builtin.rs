@@ -6,7 +6,7 @@ use escapement_actors::output::OUTPUT_BYTES;
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink, OutputStream,
 };
-use escapement_domain::task::action::{Action, Operation};
+use escapement_domain::tasks::action::{Action, Operation};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
@@ -102,7 +102,7 @@ impl Executor for BuiltinExecutor {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::timestamp::Span;
+    use escapement_domain::base::timestamp::Span;
 
     use super::super::fixtures::{Lines, clock, order};
     use super::*;

@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder, Clock, Entropy, Finished};
-use escapement_domain::codec::{self, Since};
-use escapement_domain::command::AttemptOutcome;
-use escapement_domain::execution::artifact::Artifact;
-use escapement_domain::execution::failure::Failure;
-use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::codec::{self, Since};
+use escapement_domain::executions::artifact::Artifact;
+use escapement_domain::executions::failure::Failure;
+use escapement_domain::messages::command::AttemptOutcome;
+use escapement_domain::tasks::sealed::Sealed;
 use hmac::{Hmac, KeyInit as _};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -402,7 +402,7 @@ pub fn end_of(outcome: AttemptOutcome) -> AttemptEnd {
 mod tests {
     use super::super::fixtures::{ConstantEntropy, clock, order};
     use super::*;
-    use escapement_domain::task::action::{Action, Operation};
+    use escapement_domain::tasks::action::{Action, Operation};
 
     fn callbacks() -> Callbacks {
         Callbacks::new(NodeId(3), "http://n3:7070/", clock(), Arc::new(ConstantEntropy))

@@ -20,8 +20,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use escapement_domain::task::action::{ContainerAction, ProcessLimits, Pull};
-use escapement_domain::task::script::Script;
+use escapement_domain::tasks::action::{ContainerAction, ProcessLimits, Pull};
+use escapement_domain::tasks::script::Script;
 use escapement_formats::container::{
     ATTEMPT_FILES, check_container_variable, check_mount_path, cpu_limit_options,
 };

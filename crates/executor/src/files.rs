@@ -7,10 +7,10 @@
 use bytes::Bytes;
 use escapement_actors::ports::{ArtifactWriter, AttemptEnd, AttemptFailure, AttemptOrder, Finished};
 use escapement_boxed::boxed;
-use escapement_domain::execution::artifact::{self, Artifact};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::record::Hash;
-use escapement_domain::workflow::split::RECEIPT_PATH;
+use escapement_domain::executions::artifact::{self, Artifact};
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::workflows::split::RECEIPT_PATH;
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use sha2::{Digest as _, Sha256};

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptOrder, Clock, Entropy, OutputChunk, OutputSink, OutputStream};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::limits::RESULT_BYTES_MAX;
-use escapement_domain::task::action::Action;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::limits::RESULT_BYTES_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::action::Action;
 use nix::unistd::{Uid, setfsuid};
 use parking_lot::Mutex;
 

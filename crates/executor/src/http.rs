@@ -26,11 +26,11 @@ use escapement_actors::output::OUTPUT_BYTES;
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputSink,
 };
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::limits::RETRY_AFTER_MAX;
-use escapement_domain::task::action::{Action, Completion, HttpAction};
-use escapement_domain::test_history::{has_results, names_cases};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::limits::RETRY_AFTER_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::executions::test_history::{has_results, names_cases};
+use escapement_domain::tasks::action::{Action, Completion, HttpAction};
 use escapement_security::reloadable::Reloadable;
 use futures::future::{BoxFuture, Either};
 use hyper::StatusCode;

@@ -34,7 +34,7 @@ use crate::mask::Mask;
 use crate::test_plan::part::{Coverage, Part};
 
 /// The path of the artifact that holds an attempt's [`AttemptResults`] as JSON.
-pub const RESULTS_PATH: &str = escapement_domain::test_history::RESULTS_PATH;
+pub const RESULTS_PATH: &str = escapement_domain::executions::test_history::RESULTS_PATH;
 
 /// Chunks that may wait for the parser.
 const QUEUED_CHUNKS_MAX: usize = 4;

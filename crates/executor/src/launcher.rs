@@ -38,7 +38,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use escapement_domain::execution::usage::Usage;
+use escapement_domain::executions::usage::Usage;
 use serde::{Deserialize, Serialize};
 
 use super::container::ContainerHandle;

@@ -100,7 +100,7 @@ impl Executor for Offloader {
 #[cfg(test)]
 mod tests {
     use escapement_actors::ports::AttemptEnd;
-    use escapement_domain::task::action::{Action, ProcessAction};
+    use escapement_domain::tasks::action::{Action, ProcessAction};
     use tokio::sync::{mpsc, oneshot};
 
     use super::super::fixtures::{Lines, clock, order};

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use escapement_actors::ports::{Clock, OutputChunk, OutputSink, OutputStream};
-use escapement_domain::execution::progress;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::progress;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 

@@ -11,12 +11,12 @@ use escapement_actors::pool::{Lane, Pool};
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink, OutputStream,
 };
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::json::Alteration;
-use escapement_domain::limits::PARAMETER_VALUES_BYTES_MAX;
-use escapement_domain::replica::chains::AttemptValues;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::parameters::Parameter;
+use escapement_domain::base::json::Alteration;
+use escapement_domain::base::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_domain::dependencies::rules::chains::AttemptValues;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::parameters::Parameter;
 use escapement_formats::json::shown;
 use escapement_formats::schema::ParameterSchema;
 use futures::FutureExt as _;

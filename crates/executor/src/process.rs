@@ -28,9 +28,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::parameter_kinds::FILES_DIRECTORY;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::parameter_kinds::FILES_DIRECTORY;
 use escapement_security::reloadable::Reloadable;
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;

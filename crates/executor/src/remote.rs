@@ -8,9 +8,9 @@ use std::time::Duration;
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Finished, OutputSink, OutputStream,
 };
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::task::action::{Action, ContainerAction};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::tasks::action::{Action, ContainerAction};
 use parking_lot::Mutex;
 
 use crate::mask::Mask;

@@ -17,12 +17,12 @@ use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink,
     OutputStream,
 };
-use escapement_domain::execution::artifact;
-use escapement_domain::json::Json;
-use escapement_domain::replica::chains::AttemptValues;
-use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::parameter_kinds::ParameterKind;
-use escapement_domain::template::{as_text, run_references};
+use escapement_domain::base::json::Json;
+use escapement_domain::base::template::{as_text, run_references};
+use escapement_domain::dependencies::rules::chains::AttemptValues;
+use escapement_domain::executions::artifact;
+use escapement_domain::tasks::action::{Action, Operation};
+use escapement_domain::tasks::parameter_kinds::ParameterKind;
 use escapement_security::masking::masked_values;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -260,9 +260,9 @@ impl Executor for SecretInjector {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::execution::failure::FailureClass;
-    use escapement_domain::json::quoted;
-    use escapement_domain::task::action::{HttpAction, ProcessAction};
+    use escapement_domain::base::json::quoted;
+    use escapement_domain::executions::failure::FailureClass;
+    use escapement_domain::tasks::action::{HttpAction, ProcessAction};
 
     use super::super::fixtures::{Lines, clock, order};
     use super::*;

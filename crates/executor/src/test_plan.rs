@@ -15,9 +15,9 @@ mod tests;
 use std::time::Duration;
 
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::record::Hash;
-use escapement_domain::task::action::Action;
-use escapement_domain::workflow::split::{COUNT_VARIABLE, INDEX_VARIABLE, names_shard};
+use escapement_domain::messages::record::Hash;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::workflows::split::{COUNT_VARIABLE, INDEX_VARIABLE, names_shard};
 use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::braces;
-use escapement_domain::execution::artifact;
+use escapement_domain::base::braces;
+use escapement_domain::executions::artifact;
 
 /// A pattern in `artifacts` or `junit`: a relative path with `*`, `?`, `[…]` and `**`.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use escapement_actors::concurrency;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::dispatcher::{Dispatcher, DispatcherDependencies};
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::output::OutputCapture;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{
@@ -22,8 +22,8 @@ use escapement_actors::wheel::{WheelDependencies, WheelHandle};
 use escapement_actors::worker::clocks::ClockWatch;
 use escapement_actors::worker::{LEASE, Leases, LeasesDependencies, default_lease};
 use escapement_boxed::boxed;
-use escapement_domain::command::WorkerCapabilities;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::messages::command::WorkerCapabilities;
 use escapement_domain::schedule::zone_data_version;
 use escapement_executor::{Callbacks, ProcessRules};
 use escapement_raft::{Disk, Formation, Group, Options, StartError, Transport, form};
@@ -50,7 +50,6 @@ use super::log::{GroupLog, follow_leadership};
 use super::membership::NodeCluster;
 use super::notifier::Notifier;
 use super::outputs::NodeOutputs;
-use super::prelude::{self, SimulatedPast};
 use super::recovery::WorkerGate;
 use super::removal::Removal;
 use super::removed_hosts::remove_hosts_of_former_members;
@@ -60,6 +59,7 @@ use super::timekeeping::{Timekeeper, step_down_with_a_bad_clock};
 use crate::divergence::DivergenceDetector;
 use crate::history_guard::HistoryGuard;
 use crate::peer_rpc::{LocalLeader, PeerRpcHandler};
+use crate::simulated_past::{self, SimulatedPast};
 
 /// How long before their lease expires attempts are killed.
 const LEASE_MARGIN: Duration = Duration::from_millis(500);
@@ -116,7 +116,7 @@ pub struct NodeEnvironment {
     pub pool: Pool,
     /// Observes the actors.
     pub observer: Arc<dyn Observer>,
-    /// The newest version of the [formats](escapement_domain::codec) that may be written while this node is a
+    /// The newest version of the [formats](escapement_domain::encoding::codec) that may be written while this node is a
     /// member.
     pub newest_format: u8,
     /// Warnings for the node's operator.
@@ -265,7 +265,7 @@ impl Node {
         if let Some(prelude) = prelude
             && group.pristine().await
             && let Some(past) = prelude(Arc::new(OutputCapture(projections.output().clone()))).await
-            && let Err(error) = prelude::commit(past, &machine, &group, &*transport, &formation).await
+            && let Err(error) = simulated_past::commit(past, &machine, &group, &*transport, &formation).await
         {
             tracing::error!(error, "the node's history is incomplete");
         }

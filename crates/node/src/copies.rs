@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::output::{CapturedOutput, OutputPage, OutputPosition};
 use escapement_actors::ports::{
     ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore,
 };
-use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_service::Outputs;
 use escapement_service::shards::{FileCopy, StoredFile};
 

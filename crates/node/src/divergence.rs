@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::projection::Projections;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Hash;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::Hash;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

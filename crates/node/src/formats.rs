@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::concurrency::join_few;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Leadership;
 use escapement_actors::worker::clocks::ClockWatch;
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Command, Origin, Request};
-use escapement_domain::identifier::NodeId;
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::{Command, Origin, Request};
+use escapement_domain::state::ClusterState;
 use escapement_raft::{Group, Transport};
 use tokio::sync::watch;
 use tokio::time::timeout;

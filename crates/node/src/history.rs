@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::ports::History;
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::{NodeId, TenantId};
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::encoding::codec::Since;
 use escapement_raft::{Group, Transport, TransportError};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;

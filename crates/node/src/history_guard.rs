@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency::join_few;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock;
 use escapement_actors::projection::Projections;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
 use escapement_raft::Transport;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -182,7 +182,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use bytes::Bytes;
-    use escapement_domain::timestamp::Timestamp;
+    use escapement_domain::base::timestamp::Timestamp;
     use escapement_raft::{GroupId, Local, Member, MemoryNetwork, PeerService};
 
     use super::*;

@@ -23,12 +23,12 @@ mod notifier;
 mod outputs;
 mod peer;
 mod peer_rpc;
-pub mod prelude;
 pub mod recovery;
 mod removal;
 mod removed_hosts;
 pub mod repairer;
 pub mod repairs;
+pub mod simulated_past;
 mod state_machine;
 mod timekeeping;
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::intent::SubmitError;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{Clock, Leadership, Log, Observer};
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::record::version_of;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::CommandResponse;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::record::version_of;
+use escapement_domain::messages::response::CommandResponse;
+use escapement_domain::state::ClusterState;
 use escapement_raft::{Group, ProposeError, ReadError};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -82,7 +82,7 @@ impl Log for GroupLog {
         let machine = self.machine.clone();
         Box::pin(async move {
             // Raft would commit a larger command, which no replica decodes.
-            check_size(&command, escapement_domain::shard::COMMAND_BYTES_MAX)?;
+            check_size(&command, escapement_domain::tenants::shard::COMMAND_BYTES_MAX)?;
             await_format(&machine, version_of(&command)).await?;
             let since = clock.monotonic();
             let committed = match version_of(&command) {

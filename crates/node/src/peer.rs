@@ -13,11 +13,11 @@ use escapement_actors::intent::{
 use escapement_actors::output::OutputCursor;
 use escapement_actors::output::{OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError, OtherDiskUse};
-use escapement_domain::codec::{self, CodecError, Since};
-use escapement_domain::command::Report;
-use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
-use escapement_domain::response::CommandResponse;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::{self, CodecError, Since};
+use escapement_domain::messages::command::Report;
+use escapement_domain::messages::response::CommandResponse;
 use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken};
 use escapement_raft::Transport;
 use escapement_raft::limits::FRAME_BYTES_MAX;

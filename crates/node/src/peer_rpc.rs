@@ -9,13 +9,13 @@ use escapement_actors::host_samples::HostSamples;
 use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{Clock, Leader};
 use escapement_actors::projection::Projections;
 use escapement_actors::task::TaskRouter;
 use escapement_actors::worker::Leases;
-use escapement_domain::command::Report;
-use escapement_domain::response::CommandResponse;
+use escapement_domain::messages::command::Report;
+use escapement_domain::messages::response::CommandResponse;
 use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_executor::Callbacks;
 use escapement_raft::{Group, NodeId, PeerService};

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError};
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Leader;
 use escapement_boxed::boxed;
-use escapement_domain::command::Report;
-use escapement_domain::response::CommandResponse;
+use escapement_domain::messages::command::Report;
+use escapement_domain::messages::response::CommandResponse;
 use escapement_raft::{Damage, Group, Recovery, Repaired, StoragePart};
 use escapement_telemetry::Metrics;
 use futures::future::{BoxFuture, ready};

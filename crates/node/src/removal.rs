@@ -7,11 +7,11 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::{Intent, SubmitError};
-use escapement_domain::activity::ActivityKind;
-use escapement_domain::agent::AgentRequest;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::security::SecurityRequest;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::AgentRequest;
+use escapement_domain::messages::command::Request;
+use escapement_domain::tenants::activity::ActivityKind;
+use escapement_domain::tenants::security::SecurityRequest;
 use escapement_raft::{Group, NodeId};
 use tokio::sync::watch;
 

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency::join_few;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::persistence::{DamagedFile, DamagedPart};
 use escapement_actors::ports::{History, Log as _};
 use escapement_actors::projection::{Projections, Repaired};
 use escapement_boxed::boxed;
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::encoding::codec::Since;
 use escapement_raft::{Group, Transport};
 use escapement_service::Service;
 use escapement_telemetry::Metrics;

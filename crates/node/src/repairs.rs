@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use escapement_actors::ports::{Clock as _, Entropy as _};
 use escapement_boxed::boxed;
-use escapement_domain::activity::ActivityKind;
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::tenants::activity::ActivityKind;
 use escapement_security::write_secret;
 use escapement_service::Service;
 use serde::{Deserialize, Serialize};

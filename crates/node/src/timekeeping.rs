@@ -8,7 +8,7 @@ use std::time::Duration;
 use escapement_actors::concurrency::join_few;
 use escapement_actors::ports::{Clock, Leadership};
 use escapement_actors::worker::clocks::ClockWatch;
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
 use escapement_domain::schedule::zone_data_version;
 use escapement_raft::{Group, Transport};
 use tokio::sync::watch;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::base::collecting::CollectTree as _;
 use escapement_service::access::input::SecretScope;
 use escapement_service::{ApiKeyView, DisabledUserView, RevokedTokenView, SecretView};
 use serde::{Deserialize, Serialize};
@@ -46,7 +46,7 @@ pub struct Grant {
 impl Grant {
     /// The grant of this name.
     #[must_use]
-    pub fn of(name: &str, stored: &escapement_domain::grant::StoredGrant) -> Self {
+    pub fn of(name: &str, stored: &escapement_domain::tenants::grant::StoredGrant) -> Self {
         Self {
             name: name.to_owned(),
             subject: stored.grant.subject.to_string(),

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::agent::{self as domain, Labels, is_node_host};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::Programs;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::hosts::{self as domain, Labels, is_node_host};
+use escapement_domain::messages::command::Programs;
 use escapement_formats::string_enum;
 use escapement_service::agents::{AgentAttemptView, AgentView};
 use serde::{Deserialize, Serialize};

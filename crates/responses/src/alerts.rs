@@ -1,7 +1,7 @@
 //! Response types for alert rules.
 
-use escapement_domain::alert::AlertFinding;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::alert::AlertFinding;
 use escapement_service::alerts::{MetricRule, ResultRule};
 use escapement_service::notifications::input::TaskScope;
 use escapement_service::{AlertView, BacktestFinding};

@@ -1,6 +1,6 @@
 //! Bulk retries and cancellations.
 
-use escapement_domain::bulk_operation as domain;
+use escapement_domain::executions::bulk_operation as domain;
 use escapement_service::executions::bulk::filter_data;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! Changes of tasks and settings, and the result of undoing one.
 
-use escapement_domain::collecting::SharedSort as _;
+use escapement_domain::base::collecting::SharedSort as _;
 use escapement_service::Caller;
 use escapement_service::changes::{self, ChangeService};
 use serde::{Deserialize, Serialize};

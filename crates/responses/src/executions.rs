@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::state::{Occurrence, Status as DomainStatus};
-use escapement_domain::sparse_box::Sparse as _;
-use escapement_domain::task::parameter_kinds::concealed;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::sparse_box::Sparse as _;
+use escapement_domain::executions::state::{Occurrence, Status as DomainStatus};
+use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_formats::string_enum;
 use escapement_service::access::ScopedNames;
 use escapement_service::executions::service::{ExecutionCounts, OpenExecutionState};
@@ -422,7 +422,7 @@ pub struct Offers {
     pub programs: Option<Vec<String>>,
 }
 
-fn worker_name(node: escapement_domain::identifier::NodeId) -> String {
+fn worker_name(node: escapement_domain::base::identifier::NodeId) -> String {
     format!("node-{node}")
 }
 
@@ -645,8 +645,8 @@ impl From<ExternalWorkerView> for Worker {
 }
 
 fn held(
-    execution: escapement_domain::identifier::ExecutionId,
-    task: escapement_domain::identifier::TaskId,
+    execution: escapement_domain::base::identifier::ExecutionId,
+    task: escapement_domain::base::identifier::TaskId,
 ) -> Held {
     Held { execution_id: execution.to_string(), task_id: task.to_string() }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_service::hooks::{DeliveryOutcome, HookView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

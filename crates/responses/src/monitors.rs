@@ -1,6 +1,6 @@
 //! Response types for jobs that run elsewhere and report by pings.
 
-use escapement_domain::monitor::{MonitorState, PingKind};
+use escapement_domain::monitoring::monitor::{MonitorState, PingKind};
 use escapement_service::monitors::MonitorView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,8 +1,8 @@
 //! Response types for notifications.
 
-use escapement_domain::incident::IncidentKind;
-use escapement_domain::notification::Delivery;
-use escapement_domain::words::Words;
+use escapement_domain::base::enum_names::EnumNames;
+use escapement_domain::monitoring::incident::IncidentKind;
+use escapement_domain::monitoring::notification::Delivery;
 use escapement_service::notifications::input::{Escalation, TaskScope};
 use escapement_service::notifications::{Channel, DestinationView, IncidentView, UndeliveredView};
 use escapement_service::{NotificationView, ProblemView};
@@ -74,8 +74,8 @@ pub enum IncidentState {
     Acknowledged,
 }
 
-impl Words for IncidentState {
-    const WORDS: &'static [(&'static str, Self)] =
+impl EnumNames for IncidentState {
+    const NAMES: &'static [(&'static str, Self)] =
         &[("open", Self::Open), ("acknowledged", Self::Acknowledged)];
 
     fn word(self) -> &'static str {
@@ -239,7 +239,11 @@ impl From<NotificationView> for Notification {
                 Delivery::Sent { messages } => (messages, None),
                 Delivery::GivenUp { error, .. } => (0, Some(error.to_string())),
             };
-            LastDelivery { at: escapement_domain::timestamp::Timestamp::to_string(&at), messages, error }
+            LastDelivery {
+                at: escapement_domain::base::timestamp::Timestamp::to_string(&at),
+                messages,
+                error,
+            }
         };
         Self {
             name: view.name.to_string(),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use escapement_domain::words::Words;
+use escapement_domain::base::enum_names::EnumNames;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A string in JSON that is usually one of the values of `T`.
@@ -14,10 +14,10 @@ pub enum OpenEnum<T> {
     Unknown(String),
 }
 
-impl<T: Words> OpenEnum<T> {
+impl<T: EnumNames> OpenEnum<T> {
     /// Looks up a value by its name in JSON.
     pub fn parse(name: &str) -> Self {
-        let known = T::WORDS.iter().find(|(known, _)| *known == name);
+        let known = T::NAMES.iter().find(|(known, _)| *known == name);
         known.map_or_else(|| Self::Unknown(name.to_owned()), |(_, value)| Self::Known(*value))
     }
 
@@ -36,25 +36,25 @@ impl<T> From<T> for OpenEnum<T> {
     }
 }
 
-impl<T: Words> PartialEq<T> for OpenEnum<T> {
+impl<T: EnumNames> PartialEq<T> for OpenEnum<T> {
     fn eq(&self, other: &T) -> bool {
         matches!(self, Self::Known(value) if value == other)
     }
 }
 
-impl<T: Words> fmt::Display for OpenEnum<T> {
+impl<T: EnumNames> fmt::Display for OpenEnum<T> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.pad(self.as_str())
     }
 }
 
-impl<T: Words> Serialize for OpenEnum<T> {
+impl<T: EnumNames> Serialize for OpenEnum<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.as_str())
     }
 }
 
-impl<'de, T: Words> Deserialize<'de> for OpenEnum<T> {
+impl<'de, T: EnumNames> Deserialize<'de> for OpenEnum<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer).map(|name| Self::parse(&name))
     }

@@ -1,6 +1,6 @@
 //! Master keys and their rotation.
 
-use escapement_domain::security::EncryptedKind;
+use escapement_domain::tenants::security::EncryptedKind;
 use escapement_service::secrets::master_keys::{MasterKeyStatus, ValueCounts};
 use escapement_service::{KeyRotation, UndecryptableValue};
 use serde::{Deserialize, Serialize};

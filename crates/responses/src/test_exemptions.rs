@@ -1,7 +1,7 @@
 //! Response types for quarantined cases and excluded runs.
 
-use escapement_domain::test_exemption::Exemption;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::test_exemption::Exemption;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,7 +1,7 @@
 //! Timers in responses.
 
-use escapement_domain::identifier::TaskId;
-use escapement_domain::timer;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::timers;
 use escapement_formats::json;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -30,7 +30,7 @@ pub struct Timer {
 impl Timer {
     /// The response for a timer of a task.
     #[must_use]
-    pub fn of(task: TaskId, timer: &timer::Timer) -> Self {
+    pub fn of(task: TaskId, timer: &timers::Timer) -> Self {
         Self {
             task_id: task.to_string(),
             key: timer.key().to_owned(),

@@ -8,7 +8,7 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use escapement_actors::ports::Entropy;
-use escapement_domain::record::Hash;
+use escapement_domain::messages::record::Hash;
 
 const JOIN_TOKEN_PREFIX: &str = "escj";
 const AGENT_KEY_PREFIX: &str = "esca";

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::braces;
-use escapement_domain::json::Json;
-use escapement_domain::task::action::HttpAction;
-use escapement_domain::task::parameter_kinds::ParameterKind;
-use escapement_domain::task::parameters::Parameter;
-use escapement_domain::template::{ValueReference, value_references};
+use escapement_domain::base::braces;
+use escapement_domain::base::json::Json;
+use escapement_domain::base::template::{ValueReference, value_references};
+use escapement_domain::tasks::action::HttpAction;
+use escapement_domain::tasks::parameter_kinds::ParameterKind;
+use escapement_domain::tasks::parameters::Parameter;
 
 use crate::references;
 

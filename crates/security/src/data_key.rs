@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, io};
 
 use escapement_actors::ports::{Cipher, Entropy};
-use escapement_domain::identifier::TenantId;
+use escapement_domain::base::identifier::TenantId;
 use hkdf::Hkdf;
 use parking_lot::{Mutex, RwLock};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};

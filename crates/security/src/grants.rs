@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::grant::Grant;
+use escapement_domain::tenants::grant::Grant;
 
 use super::permission::{CustomRole, CustomRoles, Denied, Permission, Role};
 use super::token::Principal;

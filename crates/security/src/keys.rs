@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use escapement_domain::record::Hash;
+use escapement_domain::messages::record::Hash;
 use escapement_formats::text;
 use futures::future::BoxFuture;
 use hkdf::Hkdf;

@@ -2,7 +2,7 @@
 //! what gets a warning, and what an artifact must not contain.
 //!
 //! A reusable step declares its credentials. Others are recognised by the names of headers, variables, fields and options,
-//! and in URLs. The [walk](escapement_domain::task::texts) decides which texts are searched.
+//! and in URLs. The [walk](escapement_domain::tasks::texts) decides which texts are searched.
 //!
 //! Invariant: a masked text is recognised as one when it comes back, so that it is never stored.
 
@@ -12,10 +12,10 @@ mod words;
 
 use std::ops::Range;
 
-use escapement_domain::braces;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::parameter_kinds::MASK;
-use escapement_domain::task::texts::{Content, Slot, Text, standard_credentials};
+use escapement_domain::base::braces;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::parameter_kinds::MASK;
+use escapement_domain::tasks::texts::{Content, Slot, Text, standard_credentials};
 use serde_json::{Map, Value};
 
 pub use self::words::is_switch;

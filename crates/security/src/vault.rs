@@ -7,7 +7,7 @@
 use std::fmt;
 
 use escapement_actors::ports::Entropy;
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::tasks::sealed::Sealed;
 use hkdf::Hkdf;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};

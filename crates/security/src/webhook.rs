@@ -5,8 +5,8 @@
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use escapement_domain::hook::Verification;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::starts::hook::Verification;
 use ring::hmac;
 use ring::signature::{ED25519, ED25519_PUBLIC_KEY_LEN, UnparsedPublicKey};
 
@@ -204,8 +204,8 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::codec::Since;
-    use escapement_domain::record::Hash;
+    use escapement_domain::encoding::codec::Since;
+    use escapement_domain::messages::record::Hash;
     use ring::signature::{Ed25519KeyPair, KeyPair as _};
 
     use super::*;

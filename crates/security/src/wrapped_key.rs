@@ -9,8 +9,8 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use escapement_actors::ports::Entropy;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::tasks::sealed::Sealed;
 
 use super::{Vault, VaultError};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::command::Idempotency;
+use escapement_domain::messages::command::Idempotency;
 use escapement_security::{Permission, Principal};
 use sha2::{Digest as _, Sha256};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use escapement_actors::intent::SubmitError;
-use escapement_domain::planted::Bug;
+use escapement_domain::base::planted::Bug;
 
 use super::Service;
 use super::caller::Consistency;

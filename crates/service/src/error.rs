@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::SubmitError;
-use escapement_domain::codec::CodecError;
-use escapement_domain::event::SkipReason;
-use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::response::Rejection;
-use escapement_domain::task::plan::TimetableError;
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_domain::encoding::codec::CodecError;
+use escapement_domain::messages::event::SkipReason;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::tasks::plan::TimetableError;
 use escapement_formats::json::{ValidationError, shown};
 use escapement_security::Denied;
 

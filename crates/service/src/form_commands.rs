@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
-use escapement_domain::command::Idempotency;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::messages::command::Idempotency;
 use parking_lot::Mutex;
 
 tokio::task_local! {

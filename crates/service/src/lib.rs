@@ -82,13 +82,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::SubmitError;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Clock, Entropy, Leader, Log};
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_boxed::boxed;
-use escapement_domain::replica::schedule_index::ScheduleIndex;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::tasks::rules::schedule_index::ScheduleIndex;
 use escapement_executor::ProcessRules;
 use escapement_security::Vault;
 use escapement_security::reloadable::Reloadable;

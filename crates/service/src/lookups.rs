@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::task::state::Stream;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::state::Stream;
 
 use crate::read_models::EventQuery;
 use crate::{Service, ServiceError};

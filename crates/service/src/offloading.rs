@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use escapement_actors::pool::{Lane, Pool};
 use escapement_boxed::boxed;
-use escapement_domain::task::parameters::Parameter;
+use escapement_domain::tasks::parameters::Parameter;
 use escapement_executor::{is_quick_to_check, turn_for_tenant};
 use escapement_formats::json::{self, Node, ValidationError};
 use tokio::sync::OwnedSemaphorePermit;

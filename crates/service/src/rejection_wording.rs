@@ -3,7 +3,7 @@
 //! A rejection is stored in an event and covered by its hash, so every release must produce the same text.
 //! Texts that use other terms than the manual are therefore replaced here, after they leave the log.
 
-use escapement_domain::response::Rejection;
+use escapement_domain::messages::response::Rejection;
 
 /// The subjects of [`Rejection::TooMany`], each as stored and as shown.
 const LIMITS: [(&str, &str); 18] = [
@@ -72,7 +72,7 @@ fn reworded_detail(detail: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::codec::Since;
+    use escapement_domain::encoding::codec::Since;
 
     use super::*;
     use crate::ServiceError;

@@ -12,28 +12,28 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::intent::{
     self, AgentBatch, AgentBatchReply, Heartbeat, Intent, Renewal, Renewed, Submission, SubmitError,
 };
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Clock, Entropy, Leader, Leadership, Log, NoopObserver, UnlimitedDisk};
 use escapement_actors::projection::Projections;
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
 use escapement_actors::worker::clocks::ClockWatch;
-use escapement_domain::by_date::DateRequest;
-use escapement_domain::codec;
-use escapement_domain::command::{
+use escapement_domain::base::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::dependencies::by_date::DateRequest;
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::artifact::Artifact;
+use escapement_domain::executions::failure::Failure;
+use escapement_domain::messages::command::{
     AttemptOutcome, AttemptResult, Command, Due, Origin, Programs, Report, Request, WorkerCapabilities,
 };
-use escapement_domain::execution::artifact::Artifact;
-use escapement_domain::execution::failure::Failure;
-use escapement_domain::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::CommandResponse;
-use escapement_domain::start::StartRequest;
-use escapement_domain::task::plan::{self, Delay, Timetable};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::state::{Phase, Task};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::messages::response::CommandResponse;
+use escapement_domain::starts::StartRequest;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::plan::{self, Delay, Timetable};
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::state::{Phase, Task};
 use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken, ProcessRules};
 use escapement_security::{Principal, Role, Vault};
 use escapement_store::{MemoryFiles, MemoryStorage};

@@ -1,17 +1,17 @@
 //! Guarantees for clients that call the service without HTTP.
 
 use escapement_actors::intent::{Draft, Intent};
-use escapement_documents::tasks::ValidatedTask;
-use escapement_domain::command::{Idempotency, Programs, Request};
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::security::KeyLimits;
-use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::trigger::{IfPast, Trigger};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::command::{Idempotency, Programs, Request};
+use escapement_domain::tasks::action::{Action, Operation};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::trigger::{IfPast, Trigger};
+use escapement_domain::tenants::security::KeyLimits;
 use escapement_formats::json;
 use escapement_security::Role;
+use escapement_task_files::tasks::ValidatedTask;
 
 use super::testing::{LeaderLink, TestNode, caller};
 use super::*;

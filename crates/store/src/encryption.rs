@@ -170,7 +170,7 @@ mod tests {
     use escapement_actors::ports::Cipher as _;
 
     use super::*;
-    use escapement_domain::identifier::TenantId;
+    use escapement_domain::base::identifier::TenantId;
     use escapement_security::testing::{Counting, vault};
 
     #[test]

@@ -7,7 +7,7 @@
 use std::{fmt, io};
 
 use escapement_actors::ports::{Cipher, Tree};
-use escapement_domain::planted::Bug;
+use escapement_domain::base::planted::Bug;
 
 /// The first byte of an unencrypted value.
 const VERSION: u8 = 1;

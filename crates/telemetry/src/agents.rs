@@ -1,9 +1,9 @@
 //! Metrics of agents, summed over all tenants. They come from the replicated state, so every node reports the same
 //! values.
 
-use escapement_domain::agent::Agent;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::hosts::Agent;
+use escapement_domain::state::ClusterState;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;

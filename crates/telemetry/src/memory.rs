@@ -3,8 +3,8 @@
 
 use std::sync::atomic::AtomicU64;
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::state::ClusterState;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;

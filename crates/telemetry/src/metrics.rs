@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use escapement_actors::ports::{DiskUse, OtherDiskUse};
-use escapement_domain::execution::usage::Usage;
+use escapement_domain::executions::usage::Usage;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;

@@ -1,10 +1,10 @@
 //! Metrics of monitors, summed over all tenants. They come from the replicated state, so every node reports the
 //! same values.
 
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::monitor::MonitorState;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::monitoring::monitor::MonitorState;
+use escapement_domain::state::ClusterState;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -35,7 +35,7 @@ impl MonitorMetrics {
     }
 
     fn set(&self, states: &[MonitorState]) {
-        for &(word, wanted) in MonitorState::WORDS {
+        for &(word, wanted) in MonitorState::NAMES {
             let count = states.iter().filter(|state| **state == wanted).count();
             self.by_state
                 .get_or_create(&StateLabels { state: word })

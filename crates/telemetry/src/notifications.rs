@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::incident::IncidentKind;
-use escapement_domain::replica::notifications::Notifications;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::monitoring::incident::IncidentKind;
+use escapement_domain::monitoring::rules::notifications::Notifications;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -67,7 +67,7 @@ impl NotificationMetrics {
     }
 
     fn set_incidents(&self, counts: &BTreeMap<IncidentKind, usize>) {
-        for &(word, kind) in IncidentKind::WORDS {
+        for &(word, kind) in IncidentKind::NAMES {
             let count = counts.get(&kind).copied().unwrap_or(0);
             self.incidents.get_or_create(&IncidentLabels { kind: word }).set(gauge_value(count));
         }

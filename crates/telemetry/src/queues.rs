@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use escapement_domain::replica::queue_counts::QueueMetrics;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::placement::rules::queue_counts::QueueMetrics;
 
 use crate::Metrics;
 

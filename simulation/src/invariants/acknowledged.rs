@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::event::{Event, PlacementEvent};
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::limits::IDEMPOTENCY_WINDOW;
-use escapement_domain::record::Record;
-use escapement_domain::replica::placement::ConcurrencyLimit;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::limits::IDEMPOTENCY_WINDOW;
+use escapement_domain::messages::event::{Event, PlacementEvent};
+use escapement_domain::messages::record::Record;
+use escapement_domain::placement::ConcurrencyLimit;
 use escapement_domain::schedule::calendar::Calendar;
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::workflows::WorkflowEvent;
 use escapement_service::ServiceError;
 
 use super::effects::{Effects, effects, settles_job, unexpected_effect};

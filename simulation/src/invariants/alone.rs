@@ -12,10 +12,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use escapement_domain::event::{Event, ReleaseCause};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::definition::Overlap;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::messages::event::{Event, ReleaseCause};
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::definition::Overlap;
 
 use super::overlap::ran_until;
 use super::task_history::TaskHistories;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::record::Record;
-use escapement_domain::security::{API_KEY_SUBJECT, SecurityEvent, Suspension};
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::{Event, SkipReason};
+use escapement_domain::messages::record::Record;
+use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityEvent, Suspension};
+use escapement_domain::workflows::WorkflowEvent;
 
 use crate::evidence::{Evidence, Violation};
 use crate::world::api_keys::{OWNER, Probe};

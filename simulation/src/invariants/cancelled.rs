@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::event::Event;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::messages::event::Event;
 
 use super::overlap::ran_until;
 use super::task_history::TaskHistories;

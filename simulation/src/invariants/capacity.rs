@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, PlacementEvent};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::claims::Claims;
-use escapement_domain::task::rules::Requirement;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::messages::event::{AttemptEnded, Event, GiveUpCause, PlacementEvent};
+use escapement_domain::messages::record::Record;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::claims::Claims;
+use escapement_domain::tasks::scheduling_rules::Requirement;
 
 use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;

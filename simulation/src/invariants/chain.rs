@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::event::Event;
-use escapement_domain::record::{ChainHead, link};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{ChainHead, link};
 
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;
@@ -47,7 +47,8 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
         }
     }
     for (number, tenant) in (0..).zip(evidence.last.tenants()) {
-        let head = heads.get(&escapement_domain::identifier::TenantId(number)).copied().unwrap_or_default();
+        let head =
+            heads.get(&escapement_domain::base::identifier::TenantId(number)).copied().unwrap_or_default();
         if head != tenant.head {
             found.push(format!(
                 "the hash chain of {} ends at {}, which differs from the state's head",

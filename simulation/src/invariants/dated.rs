@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::by_date::DateEvent;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::json::Json;
-use escapement_domain::ledger::Day;
-use escapement_domain::record::Record;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::Wait;
+use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_domain::base::json::Json;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::dependencies::by_date::DateEvent;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::ledger::Day;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::Wait;
 
 use crate::evidence::{Evidence, Violation};
 

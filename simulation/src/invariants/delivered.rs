@@ -6,15 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::capability::Capability;
-use escapement_domain::event::{Distribution, Event, GiveUpCause};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{CommandId, ExecutionId, TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::trigger::Trigger;
+use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{Distribution, Event, GiveUpCause};
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::trigger::Trigger;
 
 use super::task_history::TaskHistories;
 use crate::definitions::{FILTER_EXPRESSIONS, FILTER_FIELD};

@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::event::{Event, GiveUpCause, RequeueCause};
-use escapement_domain::execution::state::{Holder, Occurrence};
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::definition::Delivery;
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::executions::state::{Holder, Occurrence};
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::messages::event::{Event, GiveUpCause, RequeueCause};
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::definition::Delivery;
+use escapement_domain::workflows::WorkflowEvent;
 
 use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;

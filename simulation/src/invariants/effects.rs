@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::bulk_operation::{BulkAction, BulkEvent};
-use escapement_domain::command::OccurrenceOverride;
-use escapement_domain::event::{Event, PlacementEvent, RunEvent};
-use escapement_domain::execution::state::{CancelCause, Occurrence};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Timing;
-use escapement_domain::timer::TimerEvent;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::bulk_operation::{BulkAction, BulkEvent};
+use escapement_domain::executions::state::{CancelCause, Occurrence};
+use escapement_domain::messages::command::OccurrenceOverride;
+use escapement_domain::messages::event::{Event, PlacementEvent, RunEvent};
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::scheduling_rules::Timing;
+use escapement_domain::timers::TimerEvent;
+use escapement_domain::workflows::WorkflowEvent;
 
 use crate::definitions::{CALENDAR, EVENT, FILTER_FIELD, QUEUE};
 use crate::evidence::{AdmissionChange, ClientRequest, Evidence, Operation, WorkflowChange};
@@ -115,7 +115,7 @@ fn was_due_once(evidence: &Evidence, task: TaskId, at: Timestamp) -> bool {
 
 /// Whether a request may cause an event.
 fn may_cause(request: &ClientRequest, event: &Event) -> bool {
-    let same = |requested: &Definition, found: &escapement_domain::task::sealed::Sealed| {
+    let same = |requested: &Definition, found: &escapement_domain::tasks::sealed::Sealed| {
         found.open_definition().is_ok_and(|found| found == *requested)
     };
     match (request, event) {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::event::Event;
+use escapement_domain::messages::event::Event;
 
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;

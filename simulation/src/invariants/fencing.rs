@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::event::{AttemptEnded, Event, GiveUpCause};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::execution::state::{Holder, Occurrence};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::workflow::split::receipt;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::executions::state::{Holder, Occurrence};
+use escapement_domain::messages::event::{AttemptEnded, Event, GiveUpCause};
+use escapement_domain::workflows::split::receipt;
 
 use super::task_history::TaskHistories;
 use crate::evidence::{Ended, Evidence};

@@ -1,6 +1,6 @@
 //! The state equals a fold over the records, so an audit replay reproduces it.
 
-use escapement_domain::replica::ClusterState;
+use escapement_domain::state::ClusterState;
 
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;

@@ -8,13 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::agent::{AgentEvent, BatchSize, Hosts, Labels};
-use escapement_domain::event::{Event, RequeueCause, SkipReason};
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::workflow::{Matrix, WorkflowEvent};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::executions::inputs::ExecutionInputs;
+use escapement_domain::executions::state::{CancelCause, Holder, Occurrence};
+use escapement_domain::hosts::{AgentEvent, BatchSize, Hosts, Labels};
+use escapement_domain::messages::event::{Event, RequeueCause, SkipReason};
+use escapement_domain::messages::record::Record;
+use escapement_domain::workflows::{Matrix, WorkflowEvent};
 
 use crate::evidence::{Attempt, Ended, Evidence, Violation};
 use crate::hosts::witnessed_host;

@@ -9,12 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::agent::instance::InstanceFact;
-use escapement_domain::agent::{AgentEvent, Hosts, IfOffline, Labels};
-use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::definition::{Definition, Overlap};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::executions::state::{CancelCause, Holder, Occurrence};
+use escapement_domain::hosts::instance::InstanceFact;
+use escapement_domain::hosts::{AgentEvent, Hosts, IfOffline, Labels};
+use escapement_domain::messages::event::{Event, SkipReason};
+use escapement_domain::tasks::definition::{Definition, Overlap};
 
 use crate::evidence::{Evidence, Violation};
 use crate::hosts::witnessed_host;

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::capability::Capability;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Holder;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::lease::LeaseEvent;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Holder;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::messages::event::Event;
+use escapement_domain::placement::lease::LeaseEvent;
 
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::identifier::TaskId;
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::messages::record::Record;
+use escapement_domain::state::ClusterState;
 use escapement_service::TaskState;
 
 use super::effects::effects;

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::event::{Event, RequeueCause};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::event::{Event, RequeueCause};
 
 use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;

@@ -8,11 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::event::{Event, PlacementEvent, SkipReason};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{Event, PlacementEvent, SkipReason};
+use escapement_domain::placement::ConcurrencyLimit;
 
 use super::task_history::{TaskHistories, TaskHistory};
 use crate::definitions::{catches_up, is_plain};

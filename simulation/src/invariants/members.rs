@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::messages::event::Event;
 
 use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;

@@ -1,11 +1,11 @@
 //! *memory*: a tenant at its enforced limit starts no recurring occurrence and no manual run, and only such a tenant has one skipped for it. That
 //! accepted runs still end is part of *run-status*.
 
-use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::rules::Timing;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{Event, SkipReason};
+use escapement_domain::messages::record::Record;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::scheduling_rules::Timing;
 
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::event::Event;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::{MonitorEvent, MonitorRun, MonitorState, PingKind};
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::monitor::{MonitorEvent, MonitorRun, MonitorState, PingKind};
 
 use crate::evidence::{Evidence, Violation};
 use crate::world::monitored_jobs::{GRACE_MS, PERIOD_MS, PingResponses};

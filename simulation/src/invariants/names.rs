@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::capability::Capability;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::event::Event;
 
 use super::task_history::TaskHistories;
 use crate::evidence::Evidence;

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::deadline::{Deadline, DeadlineEvent};
-use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{Event, SkipReason};
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::deadline::{Deadline, DeadlineEvent};
 
 use super::run_origins::RunOrigins;
 use super::task_history::TaskHistories;

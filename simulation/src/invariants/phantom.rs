@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::loan::{LoanEvent, LoanFact};
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::{Holder, Occurrence};
-use escapement_domain::record::Record;
+use escapement_domain::executions::state::{Holder, Occurrence};
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::loan::{LoanEvent, LoanFact};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
 
 use super::task_history::TaskHistories;
 use super::task_model::TaskModels;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::event::{Event, PlacementEvent};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::json::Json;
-use escapement_domain::rate::Rate;
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::claims::Claims;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::json::Json;
+use escapement_domain::base::rate::Rate;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::{Event, PlacementEvent};
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::claims::Claims;
 
 use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;

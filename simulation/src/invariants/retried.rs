@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::agent::{AgentEvent, IfOffline};
-use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, RequeueCause};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::lease::LeaseEvent;
-use escapement_domain::task::definition::{Delivery, Retry};
-use escapement_domain::task::rules::{Requirement, SchedulingRules};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::hosts::{AgentEvent, IfOffline};
+use escapement_domain::messages::event::{AttemptEnded, Event, GiveUpCause, RequeueCause};
+use escapement_domain::placement::lease::LeaseEvent;
+use escapement_domain::tasks::definition::{Delivery, Retry};
+use escapement_domain::tasks::scheduling_rules::{Requirement, SchedulingRules};
 
 use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;

@@ -8,11 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::agent::Hosts;
-use escapement_domain::event::{Event, GiveUpCause};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::hosts::Hosts;
+use escapement_domain::messages::event::{Event, GiveUpCause};
+use escapement_domain::workflows::WorkflowEvent;
 
 use super::workflows::{Checked, ensure};
 use crate::evidence::{Evidence, Violation};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::event::{Event, RunEvent};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{Event, RunEvent};
 
 /// The first execution of a run.
 struct FirstExecution {

@@ -1,7 +1,7 @@
 //! A read of a task's events returns the log's records from the first one on, including all that were
 //! committed before the request.
 
-use escapement_domain::record::Record;
+use escapement_domain::messages::record::Record;
 
 use super::task_history::TaskHistories;
 use crate::evidence::{ClientRequest, ClientResponse, EVENTS_READ, Evidence, OperationOutcome};

@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::agent::instance::TIMEOUT_MARGIN;
-use escapement_domain::agent::{AgentEvent, IfOffline};
-use escapement_domain::event::{Event, GiveUpCause};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::record::Record;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::hosts::instance::TIMEOUT_MARGIN;
+use escapement_domain::hosts::{AgentEvent, IfOffline};
+use escapement_domain::messages::event::{Event, GiveUpCause};
+use escapement_domain::messages::record::Record;
 
 use super::opened_rules::OpenedRules;
 use super::task_history::TaskHistories;

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::event::{Event, RequeueCause, SkipReason};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::start::StartEvent;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::messages::event::{Event, RequeueCause, SkipReason};
+use escapement_domain::starts::StartEvent;
 
 use crate::evidence::{Evidence, Violation};
 

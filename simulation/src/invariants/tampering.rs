@@ -13,15 +13,15 @@ mod work;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use escapement_domain::codec::Since;
-use escapement_domain::event::{
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{
     CorrectionEvent, Distribution, Event, PauseCause, PlacementEvent, RequeueCause, SkipReason,
 };
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::tasks::sealed::Sealed;
 
 use self::edits::{
     alter, change_definition, create_in_part, drop_all, drop_where, duplicate_where, grant_after, indexes_of,
@@ -152,7 +152,7 @@ const ALTERATIONS: [Alteration; 66] = [
                         slot,
                         task,
                         cause: PauseCause::Requested,
-                        terms: escapement_domain::task::state::PauseTerms::NONE,
+                        terms: escapement_domain::tasks::state::PauseTerms::NONE,
                     };
                 }
                 evidence.records.insert(place, record);
@@ -200,8 +200,8 @@ const ALTERATIONS: [Alteration; 66] = [
                 !started.insert(*execution)
             }
             Event::TaskCompleted { task, execution, ended, .. } if started.contains(execution) => {
-                let cause = escapement_domain::event::GiveUpCause::FilterFailed {
-                    since: escapement_domain::codec::Since,
+                let cause = escapement_domain::messages::event::GiveUpCause::FilterFailed {
+                    since: escapement_domain::encoding::codec::Since,
                 };
                 record.event = Event::TaskFailed {
                     task: *task,

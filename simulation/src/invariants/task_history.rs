@@ -5,16 +5,16 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::loan::{LoanEvent, LoanFact};
-use escapement_domain::command::OccurrenceOverride;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::loan::{LoanEvent, LoanFact};
+use escapement_domain::messages::command::OccurrenceOverride;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::plan::Timetable;
 
 use crate::evidence::Evidence;
 

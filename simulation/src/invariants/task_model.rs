@@ -6,17 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::command::OccurrenceOverride;
-use escapement_domain::event::{Event, RequeueCause};
-use escapement_domain::execution::binding::StartOptions;
-use escapement_domain::execution::state::{CancelCause, Occurrence};
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::definition::{Definition, Overlap};
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::inputs::StartOptions;
+use escapement_domain::executions::state::{CancelCause, Occurrence};
+use escapement_domain::messages::command::OccurrenceOverride;
+use escapement_domain::messages::event::{Event, RequeueCause};
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::definition::{Definition, Overlap};
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 
 use super::independent::has_independent_hosts;
 use super::run_origins::RunOrigins;

@@ -6,13 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::event::{Event, PlacementEvent};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timer::{DueTime, TimerEvent, TimerId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::{Event, PlacementEvent};
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::timers::{DueTime, TimerEvent, TimerId};
 
 use crate::evidence::{ClientRequest, ClientResponse, Evidence, Operation, OperationOutcome, Violation};
 use crate::timers::{TimerCall, TimerKey, TimerReply};

@@ -1,10 +1,10 @@
 //! Coverage minimums. A run in which nothing happened proves nothing, so it counts only if enough of
 //! everything happened.
 
-use escapement_domain::codec::VERSION;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::record::Record;
+use escapement_domain::encoding::codec::VERSION;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
 
 use crate::evidence::{Evidence, OperationOutcome};
 use crate::profile::Profile;

@@ -5,9 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::ledger::{Cause, Day, Entry, EntryOutcome, Ledger, NoRows, TaskDays, Verdict};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::ledger::{
+    Cause, Day, Entry, EntryOutcome, Ledger, NoRows, TaskDays, Verdict,
+};
 
 use super::occurrences::{Truth, Truths, WorkAhead};
 use super::task_history::TaskHistories;

@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::{Holder, Occurrence};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::{Step, WorkflowEvent, Workspace};
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::state::{Holder, Occurrence};
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::messages::event::Event;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::{Step, WorkflowEvent, Workspace};
 
 use super::opened_rules::OpenedRules;
 use super::workflows::{Checked, ensure};

@@ -6,9 +6,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::placement::{BreakerState, ConcurrencyLimit};
-use escapement_domain::task::claims::label;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::placement::{BreakerState, ConcurrencyLimit};
+use escapement_domain::tasks::claims::label;
 use escapement_service::limits::pools::PoolDefinition;
 use escapement_service::{Caller, Service, ServiceError};
 

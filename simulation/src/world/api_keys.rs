@@ -7,17 +7,17 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use escapement_documents::tasks::ValidatedTask;
-use escapement_domain::command::Idempotency;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::response::Rejection;
-use escapement_domain::security::{ApiKey, KeyLimits};
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::{Approval, Step, StepWork};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::command::Idempotency;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::tasks::trigger::Trigger;
+use escapement_domain::tenants::security::{ApiKey, KeyLimits};
+use escapement_domain::workflows::{Approval, Step, StepWork};
 use escapement_security::{ApiKeyText, CustomRoles, Role};
 use escapement_service::workflows::approval_input::DecisionInput;
 use escapement_service::{ApiKeyInput, Caller, OwnedTasks, RotationInput, Service, ServiceError};
+use escapement_task_files::tasks::ValidatedTask;
 use futures::FutureExt;
 use tokio::task::spawn_local;
 

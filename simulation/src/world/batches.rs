@@ -5,22 +5,22 @@
 
 use std::rc::Rc;
 
-use escapement_documents::tasks::ValidatedTask;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Idempotency;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
 use escapement_domain::expression::Expression;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Day;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::{Definition, Overlap, Retry};
-use escapement_domain::task::parameters::Parameter;
-use escapement_domain::task::trigger::{AfterCondition, Dst, Syntax, Trigger, TriggerOptions};
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::{AwaitedEvent, Poll, Step, StepWork, Wait};
+use escapement_domain::messages::command::Idempotency;
+use escapement_domain::monitoring::ledger::Day;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::{Definition, Overlap, Retry};
+use escapement_domain::tasks::parameters::Parameter;
+use escapement_domain::tasks::trigger::{AfterCondition, Dst, Syntax, Trigger, TriggerOptions};
+use escapement_domain::workflows::{AwaitedEvent, Poll, Step, StepWork, Wait};
 use escapement_formats::json;
 use escapement_service::dates::RerunRequest;
 use escapement_service::workflows::publication_input::Publication;
 use escapement_service::{Caller, Service};
+use escapement_task_files::tasks::ValidatedTask;
 use futures::FutureExt;
 use tokio::task::spawn_local;
 

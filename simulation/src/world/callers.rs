@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::command::Idempotency;
+use escapement_domain::messages::command::Idempotency;
 use escapement_security::{Principal, Role};
 use escapement_service::{Caller, Consistency};
 

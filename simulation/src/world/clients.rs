@@ -7,17 +7,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use escapement_documents::tasks::ValidatedTask;
-use escapement_domain::command::OccurrenceOverride;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::state::PauseTerms;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::command::OccurrenceOverride;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::state::PauseTerms;
 use escapement_service::schedules::occurrence_input::BackfillRange;
 use escapement_service::workflows::publication_input::Publication;
 use escapement_service::{BulkOutcome, Service, ServiceError, TaskView};
+use escapement_task_files::tasks::ValidatedTask;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use tokio::sync::oneshot;

@@ -9,11 +9,11 @@
 
 use std::rc::Rc;
 
-use escapement_domain::command::{AttemptOutcome, Idempotency};
-use escapement_domain::execution::failure::Failure;
-use escapement_domain::identifier::{ExecutionId, NodeId};
-use escapement_domain::response::Rejection;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, NodeId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::failure::Failure;
+use escapement_domain::messages::command::{AttemptOutcome, Idempotency};
+use escapement_domain::messages::response::Rejection;
 use escapement_formats::json;
 use escapement_service::workers::exchange::{Exchange, ReportOutcome};
 use escapement_service::workers::leasing::{Job, LeaseRequest};

@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use escapement_actors::ports::Tree;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::base::timestamp::Timestamp;
 
 use super::World;
 use super::damage::LogHealth;

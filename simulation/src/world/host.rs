@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::disk_space::DiskSpaceWatch;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Executors, Leadership, Observer, Storage, UnlimitedDisk};
 use escapement_actors::projection::{Projections, invalidate_output_index};
-use escapement_domain::command::{Programs, WorkerCapabilities};
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::messages::command::{Programs, WorkerCapabilities};
 use escapement_executor::{Callbacks, ProcessRules};
 use escapement_node::assembly::{Node, NodeDependencies, NodeEnvironment};
 use escapement_raft::{Address, Formation, Local, MemoryDisk, Options};

@@ -3,12 +3,12 @@
 
 use std::rc::Rc;
 
-use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::{Definition, Overlap, Retry};
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::{Definition, Overlap, Retry};
+use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json;
 use escapement_service::{Caller, Service, ServiceError};
 

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use escapement_actors::machine::Applied;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::replica::ClusterState;
+use escapement_actors::local_replica::Applied;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::state::ClusterState;
 
 /// See the module.
 #[derive(Debug, Default)]

@@ -48,11 +48,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::LocalReplica;
-use escapement_domain::codec::VERSION;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, NodeId};
-use escapement_domain::record::{Hash, Record};
+use escapement_actors::local_replica::LocalReplica;
+use escapement_domain::base::identifier::{ExecutionId, NodeId};
+use escapement_domain::encoding::codec::VERSION;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{Hash, Record};
 use escapement_raft::MemoryNetwork;
 use tokio::runtime::{Builder, RngSeed};
 use tokio::sync::Notify;
@@ -469,7 +469,11 @@ fn first_eight(hash: &Hash) -> u64 {
 }
 
 /// An entry's events are shown in full only for the first node that applies it.
-fn describe_applied(id: NodeId, applied: &escapement_actors::machine::Applied, is_first: bool) -> String {
+fn describe_applied(
+    id: NodeId,
+    applied: &escapement_actors::local_replica::Applied,
+    is_first: bool,
+) -> String {
     let names: Vec<&str> = applied.records.iter().map(|record| record.event.name()).collect();
     let restored = if applied.restored { " from a snapshot" } else { "" };
     let mut text = format!("node {id} has applied {}{restored}: {}", applied.index, names.join(", "));

@@ -6,15 +6,15 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use escapement_documents::tasks::ValidatedTask;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::QUEUE;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::monitoring::monitor::QUEUE;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
 use escapement_service::monitors::PingReport;
 use escapement_service::{Caller, ServiceError, Signal};
+use escapement_task_files::tasks::ValidatedTask;
 use futures::FutureExt;
 use tokio::runtime::{Builder, RngSeed};
 use tokio::task::{LocalSet, spawn_local};

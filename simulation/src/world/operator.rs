@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
 use escapement_raft::Formation;
 use escapement_service::cluster::service::ClusterError;
 use escapement_service::{Service, ServiceError};

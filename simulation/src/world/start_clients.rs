@@ -3,16 +3,16 @@
 
 use std::rc::Rc;
 
-use escapement_domain::bulk_operation::BulkAction;
-use escapement_domain::change::{ChangeEvent, Subject};
-use escapement_domain::codec::VERSION;
-use escapement_domain::event::Event;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::state::PauseTerms;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::codec::VERSION;
+use escapement_domain::executions::bulk_operation::BulkAction;
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::messages::event::Event;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::change::{ChangeEvent, Subject};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::state::PauseTerms;
 use escapement_formats::json;
 use escapement_security::CustomRoles;
 use escapement_service::changes::UndoOptions;

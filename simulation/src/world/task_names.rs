@@ -3,9 +3,9 @@
 //! A definition's name says what kind of task it is, and many tasks are of one kind. So each request numbers its tasks,
 //! unless it asks for the name of another task on purpose.
 
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::tasks::definition::Definition;
 
 use super::World;
 use crate::evidence::ClientRequest;

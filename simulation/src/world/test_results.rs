@@ -4,11 +4,11 @@
 use escapement_actors::ports::{
     ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter,
 };
-use escapement_domain::execution::artifact::Artifact;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::record::Hash;
-use escapement_domain::test_history::RESULTS_PATH;
-use escapement_domain::workflow::split::RECEIPT_PATH;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::artifact::Artifact;
+use escapement_domain::executions::test_history::RESULTS_PATH;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::workflows::split::RECEIPT_PATH;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use escapement_domain::event::Event;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::rate::Rate;
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::response::Rejection;
-use escapement_domain::task::claims::label;
-use escapement_domain::timer::{DueTime, TimerEvent, TimerId, TimerRejection};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::rate::Rate;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::claims::label;
+use escapement_domain::timers::{DueTime, TimerEvent, TimerId, TimerRejection};
 use escapement_formats::json;
 use escapement_service::{Caller, Service, ServiceError};
 

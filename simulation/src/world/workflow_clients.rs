@@ -3,15 +3,15 @@
 
 use std::rc::Rc;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Execution;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::memory::MemorySettings;
-use escapement_domain::quota::Quota;
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::rules::Requirement;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Execution;
+use escapement_domain::messages::event::Event;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::scheduling_rules::Requirement;
+use escapement_domain::tenants::memory::MemorySettings;
+use escapement_domain::tenants::quota::Quota;
 use escapement_formats::json;
 use escapement_service::executions::corrections::RetryCorrection;
 use escapement_service::test_results::TargetName;

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use escapement_client::system;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
 
 use super::{ADMIN_TOKEN_LIFETIME, InitCommand};
 

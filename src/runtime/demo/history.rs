@@ -8,22 +8,22 @@ use escapement_actors::dispatcher::order_of;
 use escapement_actors::ports::{Clock as _, Entropy as _};
 use escapement_actors::wheel::VirtualLeader;
 use escapement_cli::tasks::demo::definitions;
-use escapement_documents::import::read_task;
-use escapement_documents::tasks::TaskNames;
-use escapement_domain::codec::{self, Since};
-use escapement_domain::command::{
+use escapement_domain::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::{self, Since};
+use escapement_domain::messages::command::{
     AttemptResult, Client, NewTask, Origin, Programs, Report, Request, WorkerCapabilities,
 };
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::messages::event::Event;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::plan::Timetable;
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_formats::json;
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_service::schedules::calendar_input::calendar;
+use escapement_task_files::import::read_task;
+use escapement_task_files::tasks::TaskNames;
 use serde_json::Value;
 
 use super::attempts::Scripts;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use escapement_actors::concurrency;
 use escapement_actors::ports::ArtifactStore;
 use escapement_cli::tasks::demo::{UNSTARTED_FILE, fill};
-use escapement_domain::codec;
-use escapement_node::prelude::SimulatedPast;
+use escapement_domain::encoding::codec;
+use escapement_node::simulated_past::SimulatedPast;
 use futures::FutureExt as _;
 
 use self::attempts::Scripts;

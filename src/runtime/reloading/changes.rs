@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::record::Hash;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::messages::record::Hash;
 
 use crate::config::Config;
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use escapement_actors::dispatcher::Dispatcher;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_agent::HostSettings;
 use escapement_http::ServerControl;
 use escapement_security::{DataKeys, Keys, Vault};

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 
 use super::value::{ValueType, preview};
 use super::{Expression, Node, Operator, Segment, Written, names};
-use crate::json::{Alteration, Json, Number};
-use crate::limits::COMPARED_BYTES_MAX;
-use crate::timestamp::Timestamp;
+use crate::base::json::{Alteration, Json, Number};
+use crate::base::limits::COMPARED_BYTES_MAX;
+use crate::base::timestamp::Timestamp;
 
 /// How many values an explanation shows.
 const EXPLAINED_VALUES_MAX: usize = 4;

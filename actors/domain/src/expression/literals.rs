@@ -2,7 +2,7 @@
 
 use super::is_word_character;
 use super::parser::{Parsed, Parser};
-use crate::json::{Json, Number};
+use crate::base::json::{Json, Number};
 
 /// What follows `{{` in a reference, which only templates replace.
 const REFERENCE_ROOTS: [&str; 7] =
@@ -79,7 +79,7 @@ impl Parser<'_> {
         // `'{{parameters.target}}' == 'production'` would always be false, without any error.
         let is_reference =
             |rest: &str| REFERENCE_ROOTS.iter().any(|root| rest.trim_start().starts_with(root));
-        if crate::braces::after_openings(self.text_since(start)).any(is_reference) {
+        if crate::base::braces::after_openings(self.text_since(start)).any(is_reference) {
             let detail = "a reference in a string is not replaced; write the path without braces and quotes";
             return Err(self.error(start, detail));
         }

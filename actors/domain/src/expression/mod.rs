@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::parser::ExpressionError;
 use self::value::ValueType;
-use crate::footprint::footprint;
-use crate::json::{Json, quoted};
+use crate::base::json::{Json, quoted};
+use crate::state::footprint::footprint;
 
 /// Bytes of an expression's text.
 pub const EXPRESSION_BYTES_MAX: usize = 2_048;
@@ -34,7 +34,7 @@ const NODE_COST_BYTES: usize = 32;
 ///
 /// ```
 /// use escapement_domain::expression::Expression;
-/// use escapement_domain::json::Json;
+/// use crate::base::json::Json;
 ///
 /// let expression = Expression::parse("parameters.target == 'production'", &["parameters"]).unwrap();
 /// let values = Json::parse(r#"{"parameters": {"target": "staging"}}"#).unwrap();

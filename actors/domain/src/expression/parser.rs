@@ -16,7 +16,7 @@ use super::{
     EXPRESSION_BYTES_MAX, EXPRESSION_DEPTH_MAX, EXPRESSION_PATHS_MAX, Expression, Node, Operator, Segment,
     Written, is_identifier, is_word_character,
 };
-use crate::json::Json;
+use crate::base::json::Json;
 
 /// An operator comes before those that are a prefix of it.
 const RELATIONS: [Operator; 7] = [

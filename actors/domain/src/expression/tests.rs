@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::codec::{decode, encode};
+use crate::encoding::codec::{decode, encode};
 
 const ROOTS: [&str; 2] = ["v", "steps"];
 const VALUES: &str = r#"{"steps": {"roll-back": {"status": "failed", "result": null}},
@@ -43,7 +43,8 @@ fn numbers_are_ordered_exactly() {
         9007199254740992 9007199254740993 1e400";
     for (i, left) in ascending.split(' ').enumerate() {
         for (j, right) in ascending.split(' ').enumerate() {
-            let [one, other] = [left, right].map(|text| crate::json::Number::parse(text).expect("a number"));
+            let [one, other] =
+                [left, right].map(|text| crate::base::json::Number::parse(text).expect("a number"));
             assert_eq!(one.compare(other), i.cmp(&j), "{left} {right}");
         }
     }

@@ -1,6 +1,6 @@
 //! The types of values, and short forms of values for messages.
 
-use crate::json::{Json, quoted};
+use crate::base::json::{Json, quoted};
 
 /// Bytes of a string, a number or a path that a message shows.
 const SHOWN_BYTES_MAX: usize = 80;

@@ -17,11 +17,11 @@ use self::moves::{Move, MoveSearch};
 use super::open_days::OpenDays;
 use super::zone::Zone;
 use super::{Calendar, LocalClock, Plan, Schedule, ScheduleError};
-use crate::day::{DAY_MILLIS, Day};
-use crate::identifier::TaskId;
-use crate::task::trigger::Trigger;
-use crate::timestamp::{Span, Timestamp};
-use crate::words::words;
+use crate::base::day::{DAY_MILLIS, Day};
+use crate::base::enum_names::enum_names;
+use crate::base::identifier::TaskId;
+use crate::base::timestamp::{Span, Timestamp};
+use crate::tasks::trigger::Trigger;
 
 /// Finds a calendar by its name.
 pub type FindCalendar<'a> = &'a dyn Fn(&str) -> Option<Arc<Calendar>>;
@@ -67,7 +67,7 @@ pub enum Roll {
     Next,
 }
 
-words!(Roll { "skip" => Skip, "previous" => Previous, "next" => Next });
+enum_names!(Roll { "skip" => Skip, "previous" => Previous, "next" => Next });
 
 /// A clock on which each business date begins at zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,11 +18,11 @@ use super::civil::{date_of, day_number, weekday_of};
 use super::error::{ScheduleError, ScheduleFieldError};
 use super::timezone;
 use super::zone::Zone;
-use crate::codec::Since;
-use crate::footprint::footprint;
-use crate::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX, DAY_NAMES_BYTES_MAX};
-use crate::sparse_box::SparseBox;
-use crate::timestamp::Timestamp;
+use crate::base::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX, DAY_NAMES_BYTES_MAX};
+use crate::base::sparse_box::SparseBox;
+use crate::base::timestamp::Timestamp;
+use crate::encoding::codec::Since;
+use crate::state::footprint::footprint;
 
 const DAY_SECONDS: i64 = 86_400;
 const DAY_MINUTES: u16 = 24 * 60;
@@ -279,7 +279,7 @@ impl DatedWindow {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::start::CalendarState;
+    use crate::starts::CalendarState;
 
     fn calendar(mode: CalendarMode, days: &[&str], windows: &[&str]) -> Calendar {
         Calendar {

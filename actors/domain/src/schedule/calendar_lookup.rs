@@ -15,8 +15,8 @@ use chrono_tz::Tz;
 use super::calendar::{Calendar, CalendarMode, Days, weekday_from_monday, zone_or};
 use super::civil::{DAY_SECONDS, date_of, day_number};
 use super::zone::{Segment, Zone};
-use crate::start::CalendarState;
-use crate::timestamp::{Span, Timestamp};
+use crate::base::timestamp::{Span, Timestamp};
+use crate::starts::CalendarState;
 
 /// Checks of a calendar before it is indexed. Most searches end sooner.
 const UNINDEXED_CHECKS: u8 = 8;

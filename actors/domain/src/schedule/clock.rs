@@ -8,8 +8,8 @@ use chrono_tz::Tz;
 use super::civil::DAY_SECONDS;
 use super::zone::Zone;
 use super::{expression, rrule};
-use crate::task::trigger::Trigger;
-use crate::timestamp::{Span, Timestamp};
+use crate::base::timestamp::{Span, Timestamp};
+use crate::tasks::trigger::Trigger;
 
 /// The local time in a zone at an instant; `None` outside chrono's range.
 #[must_use]
@@ -142,7 +142,7 @@ impl DisplayedInstant {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::task::trigger::{Dst, Syntax};
+    use crate::tasks::trigger::{Dst, Syntax};
 
     fn at(text: &str) -> Timestamp {
         Timestamp::parse(text).expect("an instant")

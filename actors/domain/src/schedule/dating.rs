@@ -5,8 +5,8 @@
 use super::civil::DAY_SECONDS;
 use super::zone::Zone;
 use super::{BusinessClock, LocalClock, Plan, Schedule};
-use crate::day::Day;
-use crate::timestamp::{Span, Timestamp};
+use crate::base::day::Day;
+use crate::base::timestamp::{Span, Timestamp};
 
 /// The dates by which [`Schedule::is_rare`] judges a schedule.
 const EXAMINED_DATES: usize = 24;
@@ -112,10 +112,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::identifier::TaskId;
+    use crate::base::identifier::TaskId;
     use crate::schedule::calendar::{Calendar, CalendarMode};
     use crate::schedule::{BusinessDays, DateRules, Roll};
-    use crate::task::trigger::{Dst, Fold, Gap, Syntax, Trigger};
+    use crate::tasks::trigger::{Dst, Fold, Gap, Syntax, Trigger};
 
     fn cron(expression: &str, zone: &str, dst: Dst) -> Trigger {
         Trigger::Cron { expression: expression.into(), timezone: zone.into(), dst, syntax: Syntax::Crontab }

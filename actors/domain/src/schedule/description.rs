@@ -9,8 +9,8 @@ use super::expression::{self, Body, Fields};
 use super::field::{Field, HOUR, MINUTE, MONTH, SECOND, Spec};
 use super::rrule::describe_rule;
 use super::timezone;
-use crate::task::trigger::{AfterCondition, Syntax, Trigger};
-use crate::timestamp::{Span, Timestamp};
+use crate::base::timestamp::{Span, Timestamp};
+use crate::tasks::trigger::{AfterCondition, Syntax, Trigger};
 
 /// Up to this many times of day are written out.
 pub(super) const TIMES_MAX: usize = 6;
@@ -321,7 +321,7 @@ pub(super) fn joined<T: ToString>(items: &[T]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::task::trigger::Dst;
+    use crate::tasks::trigger::Dst;
 
     #[track_caller]
     fn check(expression: &str, expected: &str) {

@@ -10,8 +10,8 @@
 use super::civil::DAY_SECONDS;
 use super::cron::Cron;
 use super::zone::{OFFSET_BOUND_SECONDS, SETTLED, Segment, Zone};
-use crate::task::trigger::{Dst, Fold, Gap};
-use crate::timestamp::Timestamp;
+use crate::base::timestamp::Timestamp;
+use crate::tasks::trigger::{Dst, Fold, Gap};
 
 /// The policy for local times that do not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,9 +12,9 @@ use super::cron::{Cron, Years};
 use super::error::{ScheduleError, ScheduleFieldError};
 use super::field::{DAY_OF_MONTH, DAY_OF_WEEK, Field, FieldParseError, HOUR, MINUTE, MONTH, SECOND, Spec};
 use super::{quartz, timezone};
-use crate::limits::INTERVAL_MIN;
-use crate::task::trigger::Syntax;
-use crate::timestamp::{Span, Timestamp};
+use crate::base::limits::INTERVAL_MIN;
+use crate::base::timestamp::{Span, Timestamp};
+use crate::tasks::trigger::Syntax;
 
 /// Longer expressions are refused unread.
 pub const EXPRESSION_BYTES_MAX: usize = 1_024;

@@ -68,9 +68,9 @@ use self::evaluation::ClockRules;
 use self::expression::Body;
 use self::rrule::RecurrenceSet;
 use self::zone::Zone;
-use crate::identifier::TaskId;
-use crate::task::trigger::{Dst, Syntax, Trigger};
-use crate::timestamp::{Span, Timestamp};
+use crate::base::identifier::TaskId;
+use crate::base::timestamp::{Span, Timestamp};
+use crate::tasks::trigger::{Dst, Syntax, Trigger};
 
 /// The maximum number of cron instants that one call of [`Schedule::overdue`] counts.
 pub const OVERDUE_STEPS_MAX: u64 = 10_000;
@@ -118,10 +118,10 @@ impl Schedule {
     ///
     /// # Examples
     /// ```
-    /// use escapement_domain::identifier::TaskId;
+    /// use crate::base::identifier::TaskId;
     /// use escapement_domain::schedule::Schedule;
-    /// use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
-    /// use escapement_domain::timestamp::Timestamp;
+    /// use crate::tasks::trigger::{Dst, Syntax, Trigger};
+    /// use crate::base::timestamp::Timestamp;
     ///
     /// let weekdays = Trigger::Cron {
     ///     expression: "0 2 * * 1-5".into(),
@@ -174,10 +174,10 @@ impl Schedule {
     ///
     /// # Examples
     /// ```
-    /// use escapement_domain::identifier::TaskId;
+    /// use crate::base::identifier::TaskId;
     /// use escapement_domain::schedule::Schedule;
-    /// use escapement_domain::task::trigger::Trigger;
-    /// use escapement_domain::timestamp::{Span, Timestamp};
+    /// use crate::tasks::trigger::Trigger;
+    /// use crate::base::timestamp::{Span, Timestamp};
     ///
     /// let trigger = Trigger::Interval { every: Span::minutes(15), anchor: None };
     /// let created_at = Timestamp::parse("2026-03-01T02:00:00Z")?;

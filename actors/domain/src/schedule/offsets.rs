@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::LocalClock;
 use super::zone::Zone;
-use crate::timestamp::Timestamp;
+use crate::base::timestamp::Timestamp;
 
 /// The start of the year 2100, in seconds. Later times have the last offset.
 const END: i64 = 4_102_444_800;

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::calendar::{Calendar, CalendarMode};
 use super::calendar_lookup::DaySet;
-use crate::day::Day;
-use crate::footprint::footprint;
-use crate::timestamp::Timestamp;
+use crate::base::day::Day;
+use crate::base::timestamp::Timestamp;
+use crate::state::footprint::footprint;
 
 /// An occurrence that would move further is dropped.
 pub(super) const MOVE_DAYS_MAX: i64 = 366;

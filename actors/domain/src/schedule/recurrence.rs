@@ -6,7 +6,7 @@ use super::cron::Cron;
 use super::evaluation::ClockRules;
 use super::rrule::RecurrenceSet;
 use super::{BusinessDays, Plan, Schedule};
-use crate::timestamp::{Span, Timestamp};
+use crate::base::timestamp::{Span, Timestamp};
 
 /// Schedules with the same recurrence that share an instant also share all later ones.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,8 +2,8 @@
 //!
 //! Does not contain: stateful generators. Each number depends only on its arguments.
 
-use crate::identifier::TaskId;
-use crate::timestamp::{Span, Timestamp};
+use crate::base::identifier::TaskId;
+use crate::base::timestamp::{Span, Timestamp};
 
 /// Returns how much later than `instant` an occurrence of `task` is to fire: between nothing and `bound`,
 /// inclusive.

@@ -5,7 +5,7 @@
 
 use chrono_tz::{TZ_VARIANTS, Tz};
 
-use crate::spelling::distance_within;
+use crate::base::spelling::distance_within;
 
 /// The maximum edit distance of a suggestion.
 const GUESS_DISTANCE_MAX: usize = 3;

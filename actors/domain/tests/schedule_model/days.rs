@@ -2,8 +2,8 @@
 
 use chrono::{Datelike, Days, NaiveDate, TimeDelta};
 use chrono_tz::Tz;
-use escapement_domain::task::trigger::Dst;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::Dst;
 use proptest::prelude::*;
 
 use super::schedule;

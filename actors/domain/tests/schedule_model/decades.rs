@@ -8,9 +8,9 @@
 
 use chrono::{DateTime, Offset, TimeZone, Utc};
 use chrono_tz::Tz;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::Schedule;
-use escapement_domain::task::trigger::{Dst, Fold, Gap};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::{Dst, Fold, Gap};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 

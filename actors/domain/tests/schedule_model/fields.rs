@@ -1,7 +1,7 @@
 //! The five fields of crontab(5): parsed, generated at random, and matched against local times.
 
 use chrono::{Datelike, NaiveDate, NaiveDateTime, Timelike};
-use escapement_domain::task::trigger::{Dst, Fold, Gap};
+use escapement_domain::tasks::trigger::{Dst, Fold, Gap};
 use proptest::prelude::*;
 
 /// A field's text and the values that it names.

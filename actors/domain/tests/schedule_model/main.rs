@@ -12,10 +12,10 @@ mod series;
 mod texts;
 
 use chrono_tz::Tz;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::Schedule;
-use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
 
 fn schedule(expression: &str, tz: Tz, dst: Dst) -> Option<Schedule> {
     let trigger = Trigger::Cron {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use chrono::{DateTime, LocalResult, NaiveDateTime, Offset, TimeDelta, TimeZone, Utc};
 use chrono_tz::Tz;
-use escapement_domain::task::trigger::{Dst, Fold, Gap};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::{Dst, Fold, Gap};
 use proptest::prelude::*;
 
 use super::fields::{Fields, dst, fields};

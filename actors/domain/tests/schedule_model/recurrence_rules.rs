@@ -1,11 +1,11 @@
 //! Recurrence rules: cases worked out from the calendar, and equivalence with cron around clock changes.
 
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::{self, Since};
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::{self, Since};
 use escapement_domain::schedule::{LocalClock, Schedule, ScheduleError, describe};
-use escapement_domain::task::trigger::{Dst, Fold, Gap, Syntax, Trigger};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::{Dst, Fold, Gap, Syntax, Trigger};
 
 /// A Friday.
 const START: Option<&str> = Some("2027-01-01T09:00:00");

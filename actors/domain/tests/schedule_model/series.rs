@@ -1,9 +1,9 @@
 //! Intervals never drift, and jitter is a number that its task and instant alone decide.
 
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::schedule::{Schedule, jitter_of};
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::trigger::Trigger;
 use proptest::prelude::*;
 
 proptest! {

@@ -1,9 +1,9 @@
 //! Arbitrary text is either compiled or rejected, and never causes a panic.
 
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::{Schedule, describe};
-use escapement_domain::task::trigger::{Dst, Syntax, Trigger};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
 use proptest::prelude::*;
 
 proptest! {

@@ -2,13 +2,13 @@
 
 use std::io;
 
-use escapement_domain::agent::borrowed::Borrowed;
-use escapement_domain::agent::loan::{LentDecision, LentOccurrence};
-use escapement_domain::agent::protocol::{Chunk, LoanAssignment, LoanTerms};
-use escapement_domain::codec;
-use escapement_domain::command::{Programs, WorkerCapabilities};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::hosts::borrowed::Borrowed;
+use escapement_domain::hosts::loan::{LentDecision, LentOccurrence};
+use escapement_domain::hosts::protocol::{Chunk, LoanAssignment, LoanTerms};
+use escapement_domain::messages::command::{Programs, WorkerCapabilities};
 use futures::future::{BoxFuture, pending};
 
 use super::*;

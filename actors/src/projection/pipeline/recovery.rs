@@ -1,10 +1,10 @@
 //! Brings the read models up to the end of the event log before the pipeline takes new records.
 
-use super::super::base::{CompactionSnapshot, open_executions};
 use super::super::executions::Flush;
 use super::super::models::Models;
 use super::{FLUSH_NOW, Runner};
 use crate::persistence::failure::Failure;
+use crate::projection::compaction::{CompactionSnapshot, open_executions};
 
 /// Records folded between yields during a rebuild.
 const REBUILD_SLICE_RECORDS: usize = 1_024;

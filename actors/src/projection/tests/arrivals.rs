@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use escapement_domain::codec::{self, Since};
-use escapement_domain::command::Request;
-use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::shard::{ShardRequest, ShardStep};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::{self, Since};
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::record::{ChainHead, Record};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::shard::{ShardRequest, ShardStep};
 use futures::future::BoxFuture;
 
 use super::pruning::{Peer, fires};
 use super::*;
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::ports::{FileJob, Files};
 
 /// The tenant's number on the target.

@@ -3,11 +3,11 @@
 use std::io;
 
 use bytes::Bytes;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
 use futures::future::BoxFuture;
 
 use super::*;
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::ports::History;
 
 /// Corrupts a peer's response.

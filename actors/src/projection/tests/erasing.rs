@@ -1,16 +1,16 @@
 //! A deleted tenant's data is erased despite interruptions, and its hash chain still verifies.
 
-use escapement_domain::codec::{self, Since};
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::replica::Deletion;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::tenant::TenantDeletion;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::{self, Since};
+use escapement_domain::messages::command::Request;
+use escapement_domain::state::Deletion;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tenants::deletion::TenantDeletion;
 
 use super::pruning::{Peer, fires};
 use super::*;
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::ports::{Files, OutputChunk, OutputStore as _, OutputStream};
 
 const GLOBEX: TenantId = TenantId(2);

@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use escapement_domain::command::Request;
-use escapement_domain::event::{Event, RequeueCause};
-use escapement_domain::execution::state::Status;
-use escapement_domain::execution::waits::Wait;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::{Definition, Delivery, Overlap, Retry};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Status;
+use escapement_domain::executions::waits::Wait;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::event::{Event, RequeueCause};
+use escapement_domain::tasks::definition::{Definition, Delivery, Overlap, Retry};
 use proptest::prelude::*;
 
 use super::*;
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 
 fn numbers() -> impl Strategy<Value = Vec<u8>> {
     proptest::collection::vec(any::<u8>(), 20..160)
@@ -423,7 +423,7 @@ fn the_last_event_of_a_deleted_task_is_found() {
                 "acme",
                 Request::PauseTask {
                     task: TaskId(1),
-                    terms: escapement_domain::task::state::PauseTerms::NONE,
+                    terms: escapement_domain::tasks::state::PauseTerms::NONE,
                 },
             )
             .expect("paused");

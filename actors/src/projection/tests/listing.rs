@@ -1,9 +1,9 @@
 //! Lists are newest first and complete, wherever the rows are; streams are oldest first.
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
+use escapement_domain::tasks::definition::Definition;
 
 use super::*;
 
@@ -195,7 +195,7 @@ fn only_expired_executions_are_pruned() {
             world.fire(ACME, 1, 0);
             let open = world.open().into_iter().filter(|open| open.task == TaskId(1)).collect::<Vec<_>>();
             open.iter().for_each(|open| {
-                world.report(open, escapement_domain::command::AttemptOutcome::TimedOut);
+                world.report(open, escapement_domain::messages::command::AttemptOutcome::TimedOut);
             });
         }
         projections.synced(world.machine.applied()).await.expect("written");

@@ -21,7 +21,7 @@ mod world;
 
 use std::sync::Arc;
 
-use escapement_domain::identifier::TenantId;
+use escapement_domain::base::identifier::TenantId;
 
 use super::*;
 use crate::event_log::{EventLog, put_block};

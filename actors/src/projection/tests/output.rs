@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
 
 use super::*;
 use crate::ports::{Files as _, OutputChunk, OutputStore, OutputStream, Write};
@@ -185,7 +185,7 @@ fn first_release_output_is_migrated_and_lost_rows_are_rebuilt() {
     // The first release's layout: a pack keyed by execution, attempt and number.
     let row = |pack: u32, lines: Vec<OutputLine>| {
         let key = [&execution.0.to_be_bytes()[..], &1_u32.to_be_bytes(), &pack.to_be_bytes()].concat();
-        Write { tree: Tree::Output, key, value: Some(escapement_domain::codec::encode(&lines)) }
+        Write { tree: Tree::Output, key, value: Some(escapement_domain::encoding::codec::encode(&lines)) }
     };
     storage.write(vec![row(0, vec![line("one"), line("two")]), row(1, vec![line("three")])]).expect("memory");
     let open = || CapturedOutput::open(storage.clone(), storage.files()).expect("intact");

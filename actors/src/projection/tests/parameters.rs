@@ -1,15 +1,15 @@
 //! Parameters are stored once, and an execution has them for as long as it is listed.
 
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::record::Hash;
-use escapement_domain::response::Accepted;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::parameters::Parameter;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::WorkflowRequest;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::messages::response::Accepted;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::parameters::Parameter;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::WorkflowRequest;
 
 use super::*;
 use crate::persistence::damage::DamagedPart;
@@ -92,7 +92,7 @@ fn parameters_are_stored_once_and_outlive_their_events_with_their_execution() {
         projections.prune_events([(ACME, Timestamp(world.now + 1))].into()).await.expect("pruned");
         assert!(projections.warnings().is_empty());
         let base = projections.log().base().expect("a compaction snapshot");
-        let open_then = crate::projection::base::open_executions(&base).expect("readable");
+        let open_then = crate::projection::compaction::open_executions(&base).expect("readable");
         assert!(base.bytes() < (open_then.len() * expiring.1.size() * 3 / 2) as u64, "it has them once");
         for row in open_then {
             assert!(kept.contains(&(

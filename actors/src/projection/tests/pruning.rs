@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::Request;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Day, Reader, Verdict};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_domain::messages::command::Request;
+use escapement_domain::monitoring::ledger::{Day, Reader, Verdict};
+use escapement_domain::state::ClusterState;
 use futures::future::BoxFuture;
 
 use super::*;
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 use crate::ports::History;
 
 const GLOBEX: TenantId = TenantId(2);

@@ -3,18 +3,18 @@
 use std::pin::pin;
 use std::sync::{Once, OnceLock};
 
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{AttemptOutcome, Request};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::legal_hold::{LegalHold, LegalHoldRequest};
-use escapement_domain::record::Hash;
-use escapement_domain::shard::{ShardRequest, ShardStep};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_domain::messages::command::{AttemptOutcome, Request};
+use escapement_domain::messages::record::Hash;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tenants::legal_hold::{LegalHold, LegalHoldRequest};
+use escapement_domain::tenants::shard::{ShardRequest, ShardStep};
 use futures::FutureExt as _;
 
 use super::*;
-use crate::machine::LocalReplica;
+use crate::local_replica::LocalReplica;
 
 const EXECUTIONS: usize = 1_200;
 

@@ -1,8 +1,8 @@
 //! The rollups of quarters of an hour that still change.
 
-use escapement_domain::command::{AttemptOutcome, Request};
-use escapement_domain::identifier::{Incarnation, NodeId};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{Incarnation, NodeId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::command::{AttemptOutcome, Request};
 
 use super::world::definition;
 use super::*;

@@ -1,16 +1,16 @@
 //! Searches and groups agree with the rows, wherever those are and whichever release wrote them.
 
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{AttemptOutcome, Request};
-use escapement_domain::execution::cause::Cause;
-use escapement_domain::execution::failure;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::parameters::Parameter;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::WorkflowRequest;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_domain::executions::cause::Cause;
+use escapement_domain::executions::failure;
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::messages::command::{AttemptOutcome, Request};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::parameters::Parameter;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::WorkflowRequest;
 
 use super::*;
 use crate::projection::execution_summary::TaskEntry;

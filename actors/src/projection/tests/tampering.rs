@@ -1,6 +1,6 @@
 //! Any modification of the stored log is reported at the first wrong record.
 
-use escapement_domain::record::ChainHead;
+use escapement_domain::messages::record::ChainHead;
 
 use super::*;
 use crate::event_log::block::{BlockReader, begin, put};
@@ -48,7 +48,10 @@ fn first_of(block: &(Vec<u8>, Vec<u8>)) -> u64 {
 }
 
 /// Rewrites a block with its records modified by `change`, keeping the old hashes.
-fn rewrite(block: &mut (Vec<u8>, Vec<u8>), change: impl Fn(&mut Vec<escapement_domain::record::Record>)) {
+fn rewrite(
+    block: &mut (Vec<u8>, Vec<u8>),
+    change: impl Fn(&mut Vec<escapement_domain::messages::record::Record>),
+) {
     let walk = BlockReader::new(ACME, first_of(block), &block.1).expect("a block");
     let mut bytes = begin(walk.previous());
     let mut records: Vec<_> = walk.map(|record| record.expect("intact")).collect();
@@ -140,7 +143,7 @@ fn a_removed_end_is_named() {
 fn a_rewritten_history_is_detected_against_the_state() {
     let (world, storage) = long_log();
     let log = opened(&storage);
-    let expected = ChainHead { hash: escapement_domain::record::Hash([7; 32]), ..world.head(ACME) };
+    let expected = ChainHead { hash: escapement_domain::messages::record::Hash([7; 32]), ..world.head(ACME) };
     let error = log.verify(ACME, Some(expected)).expect_err("another history");
     assert!(matches!(error.kind, HashChainErrorKind::OtherHistory { .. }), "{error}");
 }

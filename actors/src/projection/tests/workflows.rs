@@ -1,14 +1,14 @@
 //! A workflow has one history: its steps are found by id and by run, and stay as long as their run.
 
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::{AttemptOutcome, Reopening, Request};
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::{Axis, KeptStep, RecalledWorkflow, Step, StepWork};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::command::{AttemptOutcome, Reopening, Request};
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::workflows::{Axis, KeptStep, RecalledWorkflow, Step, StepWork};
 
 use super::*;
 

@@ -7,30 +7,30 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_domain::command::{
+use escapement_domain::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::failure::Failure;
+use escapement_domain::executions::state::{Execution, Status};
+use escapement_domain::executions::waits::Wait;
+use escapement_domain::messages::command::{
     AttemptOutcome, AttemptResult, Client, Command, Due, NewTask, Origin, Programs, Reopening, Report,
     Request, WorkerCapabilities,
 };
-use escapement_domain::execution::failure::Failure;
-use escapement_domain::execution::state::{Execution, Status};
-use escapement_domain::execution::waits::Wait;
-use escapement_domain::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
-use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::response::{Accepted, CommandResponse, Rejection};
-use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::definition::{Definition, Delivery, Overlap, Retry};
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::state::Stream;
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::messages::record::{ChainHead, Record};
+use escapement_domain::messages::response::{Accepted, CommandResponse, Rejection};
+use escapement_domain::tasks::action::{Action, Operation};
+use escapement_domain::tasks::definition::{Definition, Delivery, Overlap, Retry};
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::state::Stream;
+use escapement_domain::tasks::trigger::Trigger;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::super::ExecutionRow;
 use super::disk::FakeFiles;
-use crate::machine::{Applied, LocalReplica};
+use crate::local_replica::{Applied, LocalReplica};
 use crate::ports::{Storage, Tree, Write};
 
 /// Runs a test where actors can be started.

@@ -2,8 +2,8 @@
 
 use actix::fut::wrap_future;
 use actix::{ActorFutureExt as _, AsyncContext as _, Context};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::state::ClusterState;
 
 use super::{RunningWheel, WheelActor};
 use crate::pool::Lane;

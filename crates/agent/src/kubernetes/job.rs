@@ -7,11 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use escapement_actors::ports::AttemptFailure;
-use escapement_domain::agent::protocol::{AttemptId, Order};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::task::action::{Action, ContainerAction, KubernetesJob, Pull};
-use escapement_domain::task::script::Script;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::hosts::protocol::{AttemptId, Order};
+use escapement_domain::tasks::action::{Action, ContainerAction, KubernetesJob, Pull};
+use escapement_domain::tasks::script::Script;
 use escapement_executor::{
     ATTEMPT_FILES, ProcessRules, prepare_remote_container, script_command, script_file,
 };

@@ -5,7 +5,7 @@
 
 use std::path::{Component, Path};
 
-use escapement_domain::agent::image_matches;
+use escapement_domain::hosts::image_matches;
 use escapement_executor::ContainerRules;
 use escapement_formats::json::shown;
 use serde_json::Value;

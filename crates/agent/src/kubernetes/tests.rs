@@ -6,12 +6,12 @@ mod requests;
 
 use std::collections::BTreeMap;
 
-use escapement_domain::agent::protocol::{AttemptId, Order};
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::action::{Action, ContainerAction, KubernetesJob};
-use escapement_domain::task::script::{InterpreterSource, Script};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::protocol::{AttemptId, Order};
+use escapement_domain::tasks::action::{Action, ContainerAction, KubernetesJob};
+use escapement_domain::tasks::script::{InterpreterSource, Script};
 use escapement_executor::ProcessRules;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

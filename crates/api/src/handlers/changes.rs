@@ -1,7 +1,7 @@
 //! Handlers for the changes of tasks and settings.
 
 use actix_web::HttpResponse;
-use escapement_domain::change::Subject;
+use escapement_domain::tasks::change::Subject;
 use escapement_responses::List;
 use escapement_responses::changes::{RecordedChange, Undo};
 use escapement_service::changes::UndoOptions;

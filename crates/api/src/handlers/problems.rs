@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use actix_web::HttpResponse;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Entry;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::monitoring::ledger::Entry;
 use escapement_responses::ledger::LedgerItem;
 use escapement_responses::open_problems::{AffectedTask, OpenProblem, OpenProblemPage, ProblemRemedy};
 use escapement_service::{Caller, problems};

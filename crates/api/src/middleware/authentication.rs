@@ -15,12 +15,12 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::AUTHORIZATION;
 use actix_web::{HttpMessage as _, HttpRequest};
 use escapement_actors::concurrency;
-use escapement_domain::activity::{ActivityKind, SignIn};
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::replica::CLUSTER_TENANT;
-use escapement_domain::session::{EndedSession, SessionId};
-use escapement_domain::shard::original_of;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::state::CLUSTER_TENANT;
+use escapement_domain::tenants::activity::{ActivityKind, SignIn};
+use escapement_domain::tenants::session::{EndedSession, SessionId};
+use escapement_domain::tenants::shard::original_of;
 use escapement_executor::Cidr;
 use escapement_security::reloadable::Reloadable;
 use escapement_security::{

@@ -6,7 +6,7 @@
 use std::sync::{Arc, LazyLock};
 
 use actix_web::HttpRequest;
-use escapement_domain::security::KeyLimits;
+use escapement_domain::tenants::security::KeyLimits;
 use escapement_formats::json::{nearest, shown};
 use escapement_responses::problem::Subcode;
 use escapement_security::Principal;

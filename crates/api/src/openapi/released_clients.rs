@@ -1,7 +1,7 @@
 //! Keeps programs compiling that use a client generated from an earlier description. Nothing here describes
 //! behaviour: the added fields were never accepted or returned, and each says so and is deprecated.
 
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::base::collecting::CollectTree as _;
 use serde_json::{Map, Value, json};
 
 const DEPRECATION_NOTE: &str = "Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.";

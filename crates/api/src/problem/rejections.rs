@@ -2,13 +2,13 @@
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::HeaderMap;
-use escapement_domain::agent::AgentRejection;
-use escapement_domain::hook::HookRejection;
-use escapement_domain::response::Rejection;
-use escapement_domain::shard::ShardRejection;
-use escapement_domain::start::StartRejection;
-use escapement_domain::timer::TimerRejection;
-use escapement_domain::workflow::WorkflowRejection;
+use escapement_domain::hosts::AgentRejection;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::starts::StartRejection;
+use escapement_domain::starts::hook::HookRejection;
+use escapement_domain::tenants::shard::ShardRejection;
+use escapement_domain::timers::TimerRejection;
+use escapement_domain::workflows::WorkflowRejection;
 use escapement_responses::problem::Subcode;
 
 use super::Problem;

@@ -15,7 +15,7 @@ use actix_web::http::header::AUTHORIZATION;
 use actix_web::web::Bytes;
 use actix_web::{HttpMessage as _, HttpRequest, HttpResponse};
 use escapement_actors::concurrency;
-use escapement_domain::record::Hash;
+use escapement_domain::messages::record::Hash;
 use escapement_service::ServiceError;
 use escapement_service::shards::HOPS_MAX;
 use escapement_telemetry::CorrelationId;

@@ -17,7 +17,7 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{CONTENT_TYPE, HeaderMap};
 use actix_web::web::{Bytes, BytesMut};
 use actix_web::{Error, HttpMessage as _, HttpRequest};
-use escapement_domain::shard::Location;
+use escapement_domain::tenants::shard::Location;
 use escapement_security::Principal;
 use escapement_service::monitors::PING_BODY_BYTES_MAX;
 use escapement_service::shards::{RequestEffects, Stay};

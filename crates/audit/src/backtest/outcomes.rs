@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::deadline::DeadlineEvent;
-use escapement_domain::event::{Event, RequeueCause};
-use escapement_domain::execution::binding::StartOptions;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::inputs::StartOptions;
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::messages::event::{Event, RequeueCause};
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::deadline::DeadlineEvent;
 use serde::Serialize;
 
 #[derive(Clone, Copy, Debug)]

@@ -4,19 +4,21 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use escapement_actors::projection::lent;
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::change::{ChangeEvent, Saved, Subject};
-use escapement_domain::command::{AttemptOutcome, Request};
-use escapement_domain::event::{AttemptEnded, Event, GiveUpCause, PauseCause, PlacementEvent, RequeueCause};
-use escapement_domain::execution::binding::{ExecutionInputs, StartOptions};
-use escapement_domain::execution::failure::{Failure, FailureClass};
-use escapement_domain::execution::state::{CancelCause, Holder, Occurrence};
-use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::start::{NewJob, StartEvent, StartRequest};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::failure::{Failure, FailureClass};
+use escapement_domain::executions::inputs::{ExecutionInputs, StartOptions};
+use escapement_domain::executions::state::{CancelCause, Holder, Occurrence};
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::messages::command::{AttemptOutcome, Request};
+use escapement_domain::messages::event::{
+    AttemptEnded, Event, GiveUpCause, PauseCause, PlacementEvent, RequeueCause,
+};
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::{NewJob, StartEvent, StartRequest};
+use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::WorkflowEvent;
 
 use super::SchedulingState;
 use super::outcomes::Outcomes;

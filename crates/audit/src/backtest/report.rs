@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
 use serde::Serialize;
 
 use super::outcomes::{BacktestOutcome, Outcomes, TaskOutcomes, Totals};

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::agent::USERS_FACT;
-use escapement_domain::agent::{AgentReport, is_node_host};
-use escapement_domain::change::{Saved, Subject};
-use escapement_domain::command::WorkerCapabilities;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::{Requirement, SchedulingRules};
-use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::Plan;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::hosts::{AgentReport, is_node_host};
+use escapement_domain::messages::command::WorkerCapabilities;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::change::{Saved, Subject};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::scheduling_rules::{Requirement, SchedulingRules};
+use escapement_domain::workflows::Plan;
 
 use super::recording::WorkKey;
 use super::replay::any_work;

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::agent::{AgentReport, Labels};
-use escapement_domain::change::{Saved, Subject};
-use escapement_domain::codec::{self, CodecError};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::Programs;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::placement::Condition;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::{self, CodecError};
+use escapement_domain::hosts::{AgentReport, Labels};
+use escapement_domain::messages::command::Programs;
+use escapement_domain::placement::Condition;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::change::{Saved, Subject};
 use serde::{Deserialize, Serialize};
 
 const BYTES_MAX: usize = 1 << 30;

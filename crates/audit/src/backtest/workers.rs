@@ -5,20 +5,20 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use escapement_domain::agent::{AgentEnd, AgentRequest, AttemptUpdate};
-use escapement_domain::codec::Since;
-use escapement_domain::command::{AttemptOutcome, AttemptResult, Origin, Report, Request};
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::{Execution, Holder};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::limits::LEASES_PER_COMMAND_MAX;
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::Accepted;
-use escapement_domain::task::rules::{Requirement, SchedulingRules};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::{ApprovalDecision, WorkflowRequest};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::limits::LEASES_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::{Execution, Holder};
+use escapement_domain::hosts::{AgentEnd, AgentRequest, AttemptUpdate};
+use escapement_domain::messages::command::{AttemptOutcome, AttemptResult, Origin, Report, Request};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::messages::response::Accepted;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::scheduling_rules::{Requirement, SchedulingRules};
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::{ApprovalDecision, WorkflowRequest};
 
 use super::recording::{Recording, Work, WorkKey, work_key};
 use super::replay::{Cluster, NODE, TENANT};

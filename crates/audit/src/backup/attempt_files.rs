@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use escapement_actors::output::{CapturedOutput, OutputPage};
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter};
-use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::reading::Backup;

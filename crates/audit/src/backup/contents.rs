@@ -10,17 +10,17 @@ use std::io::{self, Read, Write};
 use std::sync::mpsc;
 
 use escapement_actors::event_log::{PruneGuard, pack};
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::pieces::{PieceReader, PieceWriter};
 use escapement_actors::ports::Entropy;
 use escapement_actors::projection::read_base;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::snapshot::Snapshot;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec;
+use escapement_domain::messages::record::{ChainHead, Record};
+use escapement_domain::state::ClusterState;
+use escapement_domain::state::snapshot::Snapshot;
 use escapement_security::{DataKeys, Vault, WrappedKeys};
 use tokio_util::sync::CancellationToken;
 

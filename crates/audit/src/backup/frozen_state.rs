@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use escapement_domain::replica::snapshot::Snapshot;
+use escapement_domain::state::snapshot::Snapshot;
 use escapement_raft::Frozen;
 
 /// A snapshot of the state at one index, in the form that Raft stores.

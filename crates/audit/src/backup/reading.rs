@@ -17,11 +17,11 @@ use escapement_actors::persistence::{HashChainError, HashChainErrorKind};
 use escapement_actors::pieces::PieceReader;
 use escapement_actors::ports::{Cipher, Files};
 use escapement_actors::projection::read_base;
-use escapement_domain::codec;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Record};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::snapshot::SnapshotError;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::encoding::codec;
+use escapement_domain::messages::record::{ChainHead, Record};
+use escapement_domain::state::ClusterState;
+use escapement_domain::state::snapshot::SnapshotError;
 use escapement_security::{DataKeys, Vault, WrappedKeys, WrappedKeysError};
 
 use super::attempt_files::AttemptFile;

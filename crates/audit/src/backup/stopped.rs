@@ -9,12 +9,12 @@ use std::io;
 use std::ops::RangeInclusive;
 
 use escapement_actors::event_log::EventLog;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::persistence::Failure;
 use escapement_actors::projection::{Until, replay_with};
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::Record;
 use escapement_raft::RescuedLog;
 
 use super::contents::{Contents, Events};

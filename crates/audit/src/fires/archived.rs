@@ -1,9 +1,9 @@
 //! Reconciles the occurrences in an archive. A stopped node's log gives the same result as a running node's.
 
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
 
-use super::ledger::FireReconciler;
+use super::reconciler::FireReconciler;
 use super::{Fire, HostLedger, Range, Seed, TimerLedger};
 use crate::archive::{Archive, AuditError};
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::event::SkipReason;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Misfire;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::SkipReason;
+use escapement_domain::tasks::definition::Misfire;
 
 use super::period::Period;
 use super::timeline::{Cause, ManualOverride, MovedRun, RecordedOutcome, Scope, TaskTimeline};

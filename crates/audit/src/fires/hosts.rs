@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::projection::Reason;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::event::{AttemptEnded, Event, GiveUpCause};
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::record::Record;
-use escapement_domain::workflow::{KeptRollout, Matrix, MatrixError, WorkflowEvent};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::inputs::ExecutionInputs;
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::messages::event::{AttemptEnded, Event, GiveUpCause};
+use escapement_domain::messages::record::Record;
+use escapement_domain::workflows::{KeptRollout, Matrix, MatrixError, WorkflowEvent};
 
 use super::Fire;
 

@@ -10,16 +10,16 @@
 //! proposed plans, except the domain's *semantics* of triggers and calendars. The `next` field of events is
 //! not trusted, except after a time zone data update.
 //!
-//! On a running node, two indexes narrow what is read: `replica/schedule_index` (which triggers may be due in a
+//! On a running node, two indexes narrow what is read: `tasks/rules/schedule_index` (which triggers may be due in a
 //! range) and `projection/summaries` (which parts of the log are relevant). Both may return false positives, never
 //! false negatives.
 
 mod archived;
 mod classification;
 mod hosts;
-mod ledger;
 mod loans;
 mod period;
+mod reconciler;
 mod seed;
 #[cfg(test)]
 mod tests;
@@ -28,15 +28,15 @@ mod timers;
 
 use std::sync::Arc;
 
-use escapement_domain::event::SkipReason;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::definition::MisfirePolicy;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::event::SkipReason;
+use escapement_domain::tasks::definition::MisfirePolicy;
 
 pub use self::archived::{FiresOptions, TenantFires, archived_fires};
 pub use self::hosts::{HostException, HostLedger, HostOutcome, StepHosts};
-pub use self::ledger::{FireReconciler, InitialTaskState, ReconciliationError};
+pub use self::reconciler::{FireReconciler, InitialTaskState, ReconciliationError};
 pub use self::seed::Seed;
 pub use self::timers::{FireTimer, ReconciledTimers, TimerLedger, TimerReason};
 

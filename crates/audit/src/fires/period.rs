@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::schedule::{Schedule, jitter_of};
-use escapement_domain::task::definition::{Definition, Misfire};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::definition::{Definition, Misfire};
 
 use super::Range;
 

@@ -5,16 +5,16 @@ mod loans;
 mod overrides;
 mod timers;
 
-use escapement_domain::event::{Event, PauseCause, SkipReason};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{CommandId, ExecutionId, TaskId, TenantId};
-use escapement_domain::record::{Hash, Record, RecordHeader};
-use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::trigger::{Dst, IfPast, Syntax, Trigger};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{Event, PauseCause, SkipReason};
+use escapement_domain::messages::record::{Hash, Record, RecordHeader};
+use escapement_domain::tasks::action::{Action, Operation};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::trigger::{Dst, IfPast, Syntax, Trigger};
 
 use super::*;
 
@@ -128,7 +128,7 @@ impl SyntheticLog {
                 slot: 0,
                 task: TASK,
                 cause: PauseCause::Requested,
-                terms: escapement_domain::task::state::PauseTerms::NONE,
+                terms: escapement_domain::tasks::state::PauseTerms::NONE,
             },
         );
     }

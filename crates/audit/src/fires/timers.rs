@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timer::{TimerEvent, TimerId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{Event, SkipReason};
+use escapement_domain::messages::record::Record;
+use escapement_domain::state::ClusterState;
+use escapement_domain::timers::{TimerEvent, TimerId};
 
 use super::classification::{Classification, classified};
 use super::timeline::settled_by;

@@ -8,8 +8,8 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, pairs, short_time};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::record::Hash;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::messages::record::Hash;
 use escapement_responses::access::Grant;
 use serde_json::json;
 

@@ -6,7 +6,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::collecting::SharedSort as _;
+use escapement_domain::base::collecting::SharedSort as _;
 use escapement_responses::access::{ApiKey, DisabledUser, OwnedTask};
 use escapement_service::access::input::WantedOwner;
 use serde_json::json;

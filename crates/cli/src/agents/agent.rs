@@ -9,7 +9,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note, pairs, short_time};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::zone::Zone;
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::base::collecting::CollectTree as _;
 use escapement_responses::agents::{Agent, JoinToken, NewJoinToken};
 use escapement_service::agents::input::WantedAgentLabels;
 use escapement_service::alerts::HostRule;

@@ -15,8 +15,8 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_domain::agent::HostSelector;
-use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
+use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_domain::hosts::HostSelector;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -132,7 +132,7 @@ impl ExecCommand {
     fn program_action(&self, program: &str) -> Value {
         let mut args = self.program.get(1..).unwrap_or_default().to_vec();
         // With its usual `$0` written out, the command line runs as it was typed, without the checks of a saved task.
-        if escapement_documents::tasks::is_shell_command(program, &args) {
+        if escapement_task_files::tasks::is_shell_command(program, &args) {
             args.push(program.to_owned());
         }
         json!({ "type": "process", "program": program, "args": args })
@@ -367,7 +367,7 @@ fn why(execution: &Execution) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use clap::{Command, FromArgMatches as _};
-    use escapement_documents::import::validate_task;
+    use escapement_task_files::import::validate_task;
 
     use super::*;
 

@@ -8,8 +8,8 @@ use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_domain::agent::{HostSelector, Labels};
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::hosts::{HostSelector, Labels};
 use serde::Deserialize;
 
 /// The directory of a program that no allow list names.

@@ -4,7 +4,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
-use escapement_domain::collecting::SharedSort as _;
+use escapement_domain::base::collecting::SharedSort as _;
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
 
@@ -20,7 +20,7 @@ const EXECUTIONS_SHOWN_MAX: usize = 10;
 
 /// Warns of a misspelt `--host`. It is no error, because a revoked agent still has tasks and a history.
 pub(crate) async fn note_unknown(host: Option<&str>, client: &Client) {
-    if let Some(host) = host.filter(|host| !escapement_domain::agent::is_node_host(host))
+    if let Some(host) = host.filter(|host| !escapement_domain::hosts::is_node_host(host))
         && let Err(Failure::Refused(problem)) = client.execute(&Request::get(["api", "agents", host])).await
         && problem.status == 404
     {

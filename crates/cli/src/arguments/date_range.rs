@@ -6,10 +6,10 @@ use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::system;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Day;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::schedule::{BusinessClock, LocalClock};
-use escapement_domain::timestamp::Timestamp;
 use escapement_responses::schedules::explanation::Explanation;
 
 use super::time_input::parse_instant;

@@ -11,10 +11,10 @@ use escapement_client::failure::Failure;
 use escapement_client::response::ApiResponse;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_documents::files::SourceFile;
-use escapement_documents::tasks::changed_fields;
 use escapement_formats::text;
 use escapement_responses::received::Task;
+use escapement_task_files::files::SourceFile;
+use escapement_task_files::tasks::changed_fields;
 use serde_json::Value;
 
 use crate::tasks::files::loading::load_tasks;

@@ -6,8 +6,8 @@
 use chrono::{Datelike as _, Days, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, TimeZone as _, Weekday};
 use escapement_client::system;
 use escapement_client::zone::Zone;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::local_time;
-use escapement_domain::timestamp::Timestamp;
 use escapement_formats::duration::parse;
 
 const ACCEPTED_FORMATS: &str = "expected a time such as 2026-03-01T02:00:00Z, 2026-03-01T02:00:00+01:00, 2026-03-01, \

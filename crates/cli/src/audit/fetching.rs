@@ -16,8 +16,8 @@ use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::screen::note;
 use escapement_client::system;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Hash};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::{ChainHead, Hash};
 use escapement_responses::audit::event::Chains;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
 

@@ -22,8 +22,8 @@ use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note, or_dash};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::with_node;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::executions::state::Status;
 use escapement_domain::schedule::BusinessClock;
 use serde_json::{Value, json};
 
@@ -501,7 +501,7 @@ fn state(replayed: &Replayed) -> String {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::timestamp::Timestamp;
+    use escapement_domain::base::timestamp::Timestamp;
 
     use super::*;
 

@@ -10,7 +10,7 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

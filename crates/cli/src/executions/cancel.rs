@@ -4,7 +4,7 @@ use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
-use escapement_domain::bulk_operation::BulkAction::Cancel;
+use escapement_domain::executions::bulk_operation::BulkAction::Cancel;
 use escapement_responses::bulk_operations::BulkOperation;
 
 use super::bulk::{self, BULK_OPTIONS, BulkOptions, executions};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
-use escapement_domain::json::Json;
+use escapement_domain::base::json::Json;
 use escapement_responses::received::Task;
 
 use super::changed_task::run_of;

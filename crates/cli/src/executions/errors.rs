@@ -6,7 +6,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, short_time};
 use escapement_client::table::{Sheet, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
 use escapement_responses::failure_groups::FailureGroups;
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;

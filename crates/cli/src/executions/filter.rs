@@ -2,8 +2,8 @@
 
 use clap::Args;
 use escapement_client::client::Request;
-use escapement_domain::execution::cause::Cause;
-use escapement_domain::execution::filter::ExecutionFilter;
+use escapement_domain::executions::cause::Cause;
+use escapement_domain::executions::filter::ExecutionFilter;
 
 /// Filters executions by their parameters and errors.
 #[derive(Debug, Args)]

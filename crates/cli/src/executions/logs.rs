@@ -13,7 +13,7 @@ use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, instant, or_dash};
 use escapement_client::table::visible;
 use escapement_client::zone::Zone;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, LogLine, Status};
 use serde_json::json;

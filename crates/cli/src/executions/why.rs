@@ -6,7 +6,7 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::table::visible;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
 use escapement_responses::delays::DelayExplanation;
 
 use super::execution_ref::ExecutionRef;

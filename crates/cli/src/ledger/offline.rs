@@ -6,12 +6,12 @@ use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::table::visible;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::ledger::{Day, Entry, Ledger, NoRows};
-use escapement_domain::record::{ChainHead, Record, link};
-use escapement_domain::shard::original_of;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::{ChainHead, Record, link};
+use escapement_domain::monitoring::ledger::{Day, Entry, Ledger, NoRows};
+use escapement_domain::tenants::shard::original_of;
 use escapement_service::ledger::{LedgerQuery, LedgerView};
 
 use crate::audit::data_source::DataSource;

@@ -14,8 +14,8 @@ use escapement_audit::json::AuditEvent;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
-use escapement_domain::codec;
-use escapement_domain::record::{Record, RecordHeader};
+use escapement_domain::encoding::codec;
+use escapement_domain::messages::record::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

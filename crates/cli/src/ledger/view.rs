@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 
 use escapement_client::screen::{or_dash, or_empty};
 use escapement_client::table::{Narrow, Table, shortened};
-use escapement_domain::ledger::{Day, Verdict};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::ledger::{Day, Verdict};
 use escapement_responses::ledger::{LedgerItem, LedgerPage, LedgerTask, legend, mark};
 
 /// Rows of each section of `status`.

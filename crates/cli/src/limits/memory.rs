@@ -6,7 +6,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::memory::{MemoryUsage, in_mebibytes};
+use escapement_domain::tenants::memory::{MemoryUsage, in_mebibytes};
 use escapement_responses::limits::memory::MemoryStatus;
 use serde_json::{Value, json};
 

@@ -9,8 +9,8 @@ use escapement_client::screen::{Screen, exact_time, or_dash, or_empty, short_tim
 use escapement_client::table::{Narrow, Sheet, Table, visible};
 use escapement_client::with_node;
 use escapement_client::zone::Zone;
-use escapement_domain::monitor::MonitorState;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::monitoring::monitor::MonitorState;
 use escapement_responses::monitors::{Monitor, PingAddress, PingKey};
 
 use super::monitored_job::MonitoredJob;
@@ -51,7 +51,7 @@ pub(crate) enum MonitorQuery {
     #[command(after_long_help = LIST_EXAMPLES)]
     List {
         /// Only monitors in this state
-        #[arg(long, value_parser = PossibleValuesParser::new(MonitorState::WORDS.iter().map(|(word, _)| *word)))]
+        #[arg(long, value_parser = PossibleValuesParser::new(MonitorState::NAMES.iter().map(|(word, _)| *word)))]
         state: Option<String>,
         #[command(flatten)]
         page: ListOptions,

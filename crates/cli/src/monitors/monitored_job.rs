@@ -18,7 +18,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::selection::Selection;
 use escapement_client::{runtime, system};
-use escapement_domain::monitor::slug_of;
+use escapement_domain::monitoring::monitor::slug_of;
 use escapement_responses::monitors::PingAddress;
 use escapement_service::monitors::OutputTail;
 use futures::StreamExt as _;

@@ -4,7 +4,7 @@ use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
 use escapement_formats::duration;
 
 use crate::arguments::date_range::{RangeEnd, parse_range_end, utc_days};

@@ -8,7 +8,7 @@ use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::table::{Narrow, Table, shortened};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
 use escapement_responses::reports::{Metrics, Statistics};
 
 use crate::arguments::date_range::{RangeEnd, parse_range_end, utc_days};

@@ -10,8 +10,8 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, instant, note, or_dash, short_time};
 use escapement_client::table::Table;
 use escapement_client::zone::Zone;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_formats::duration;
 use escapement_responses::schedules::forecast::{LoadForecast, TenantForecast};
 

@@ -10,13 +10,13 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::{system, with_node};
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
 use escapement_domain::schedule::{
     BusinessClock, DisplayedInstant, LocalClock, Schedule, ScheduleError, describe, looks_like_quartz,
 };
-use escapement_domain::task::trigger::{self, Dst, Syntax, Trigger};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::trigger::{self, Dst, Syntax, Trigger};
 use serde_json::json;
 
 use super::{forecast, vectors};

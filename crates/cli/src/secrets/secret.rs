@@ -11,7 +11,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, pairs, short_time};
 use escapement_client::table::Table;
 use escapement_client::zone::Zone;
-use escapement_domain::limits::SECRET_BYTES_MAX;
+use escapement_domain::base::limits::SECRET_BYTES_MAX;
 use escapement_responses::access::Secret;
 use escapement_service::access::input::{SecretScope, SecretValue};
 use serde_json::json;

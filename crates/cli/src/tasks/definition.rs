@@ -9,8 +9,8 @@ use clap::Args;
 use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::zone::Zone;
-use escapement_documents::tasks::{SCRIPT_FIELDS, defaults, minimal_fields};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_task_files::tasks::{SCRIPT_FIELDS, defaults, minimal_fields};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
@@ -24,7 +24,7 @@ use crate::arguments::script::{is_standard_input, read_script};
 use crate::arguments::time_input::parse_upcoming_in;
 
 /// The queue for monitored jobs, which no worker serves.
-const PINGS: &str = escapement_domain::monitor::QUEUE;
+const PINGS: &str = escapement_domain::monitoring::monitor::QUEUE;
 /// Default time within which a monitored job must report its start.
 const GRACE: &str = "10m";
 /// The triggers that have a time zone.

@@ -12,9 +12,9 @@ use escapement_client::client::{Client, Request};
 use escapement_client::connection::{Connection, parse_address};
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
-use escapement_documents::files::Origin;
 use escapement_responses::agents::{Agent, NewJoinToken};
 use escapement_responses::monitors::PingAddress;
+use escapement_task_files::files::Origin;
 use serde_json::{Value, json};
 
 use crate::tasks::files::setting::{Setting, SettingKind};

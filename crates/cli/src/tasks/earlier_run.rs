@@ -8,10 +8,10 @@ use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_domain::braces;
-use escapement_domain::json::Json;
-use escapement_domain::task::parameter_kinds::MASK;
-use escapement_domain::task::parameters::PREVIOUS_RESULT;
+use escapement_domain::base::braces;
+use escapement_domain::base::json::Json;
+use escapement_domain::tasks::parameter_kinds::MASK;
+use escapement_domain::tasks::parameters::PREVIOUS_RESULT;
 use escapement_responses::executions::{Execution, TriggeredBy};
 use serde_json::Value;
 

@@ -11,9 +11,9 @@ use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::response::{ApiResponse, WithJson};
 use escapement_client::system;
-use escapement_documents::files::SourceFile;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
 use escapement_responses::received::Task;
+use escapement_task_files::files::SourceFile;
 use serde_json::Value;
 
 use super::task::ResolvedTask;

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use escapement_client::failure::Failure;
-use escapement_domain::agent::HostSelector;
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::hosts::HostSelector;
 use serde_json::{Map, Value, json};
 
 /// Selects every agent.

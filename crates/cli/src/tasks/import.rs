@@ -12,13 +12,13 @@ use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
 use escapement_client::{system, with_node};
-use escapement_documents::import::{
+use escapement_formats::text;
+use escapement_responses::received::Task;
+use escapement_task_files::import::{
     Conversion, CronFormat, CronImport, ImportScope, Location, NoteKind, SourceFile, convert_dkron,
     convert_kubernetes, convert_kubernetes_to_containers, convert_kubernetes_to_jobs, convert_systemd,
     validate_task,
 };
-use escapement_formats::text;
-use escapement_responses::received::Task;
 use serde_json::{Value, json};
 
 use crate::notifications::notification::parse_label;

@@ -116,7 +116,8 @@ async fn create(
 }
 
 fn is_monitor(task: &serde_json::Value) -> bool {
-    task["action"]["queue"] == escapement_domain::monitor::QUEUE && !task["queue_timeout"].is_null()
+    task["action"]["queue"] == escapement_domain::monitoring::monitor::QUEUE
+        && !task["queue_timeout"].is_null()
 }
 
 /// Whether a task has this name. It only guides a message, so a failure counts as no.

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::table::visible;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
 use escapement_responses::List;
 use escapement_responses::received::Task;
 

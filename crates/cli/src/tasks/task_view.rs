@@ -7,16 +7,16 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{exact_time, json_text, or_dash, or_empty, pairs, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::zone::Zone;
-use escapement_documents::tasks::minimal_fields;
-use escapement_documents::tasks::written;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::monitor::QUEUE as PING_QUEUE;
-use escapement_domain::task::parameters::PREVIOUS_RESULT;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::monitoring::monitor::QUEUE as PING_QUEUE;
+use escapement_domain::tasks::parameters::PREVIOUS_RESULT;
 use escapement_responses::OpenEnum;
 use escapement_responses::executions::Execution;
 use escapement_responses::monitors::Monitor;
 use escapement_responses::received::{Task, TriggerFields};
 use escapement_responses::tasks::task::TaskLoan;
+use escapement_task_files::tasks::minimal_fields;
+use escapement_task_files::tasks::written;
 use serde_json::{Value, json};
 
 use super::files::export_portability::steps_of;
@@ -211,7 +211,7 @@ pub(crate) fn recall_notice(task: &Task, zone: Zone) -> String {
 
 /// Adds an action or its steps. Scripts and descriptions are shown as text, and the other fields as JSON.
 fn add_action(sheet: &mut Sheet, action: &Value, names: &Names) {
-    let steps = escapement_documents::tasks::minimal_steps(action);
+    let steps = escapement_task_files::tasks::minimal_steps(action);
     if action["script"].is_string() || action["uses"].is_string() {
         let mut rest = action.clone();
         let script = take_text(&mut rest, "script");

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
-use escapement_domain::json::Json;
-use escapement_domain::task::parameter_kinds::FILE_BYTES_MAX;
+use escapement_domain::base::json::Json;
+use escapement_domain::tasks::parameter_kinds::FILE_BYTES_MAX;
 
 /// Enough for the largest file at 1 Mbit/s.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);

@@ -7,9 +7,9 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, short_time};
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
-use escapement_documents::tasks::changed_fields;
 use escapement_responses::List;
 use escapement_responses::tasks::version::TaskVersion;
+use escapement_task_files::tasks::changed_fields;
 use serde_json::json;
 
 use super::files::action_difference::{definition_difference, mask_note};

@@ -8,7 +8,7 @@ use std::process::Command;
 use clap::Args;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
-use escapement_domain::workflow::split::COUNT_VARIABLE;
+use escapement_domain::workflows::split::COUNT_VARIABLE;
 use escapement_service::test_results::SPLIT_SCRIPT_VARIABLE;
 
 const EXAMPLES: &str = "Examples:

@@ -6,7 +6,7 @@ use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, or_dash, short_time};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::zone::Zone;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
 use escapement_responses::test_results::TestCounts;
 use escapement_responses::test_trend::{TestCaseTrend, TestGroupCounts, TestRun, TestTrend};
 use escapement_service::test_results::{CaseCounts, short_commit};

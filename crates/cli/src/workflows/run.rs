@@ -11,9 +11,9 @@ use escapement_client::screen::{Screen, exact_time, or_dash, or_empty, short_tim
 use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::json::Json;
-use escapement_domain::workflow::Workspace;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::json::Json;
+use escapement_domain::workflows::Workspace;
 use escapement_responses::executions::Execution;
 use escapement_responses::workflows::run::{Run, Step};
 use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_api::request::Parameters;
 use escapement_audit::json::AuditEvent;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Day;
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::ledger::Day;
 use escapement_service::audit::task_names::TaskNames;
 use escapement_service::{Caller, Service, ServiceError};
 

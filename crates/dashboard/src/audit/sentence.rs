@@ -3,8 +3,8 @@
 //! An event names the user who sent its command, even if it is only a consequence, such as the pause after a
 //! worker's report. So only the events in [`ACTIONS`] are actions of their actor, and a test requires a decision for each type.
 
-use escapement_domain::event::Event;
-use escapement_domain::record::Record;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
 use serde_json::Value;
 
 /// Each line has an event type, an optional condition `FIELD=VALUE` on its data, a colon and a phrase. The first line of a

@@ -1,9 +1,9 @@
 //! The filter of executions in a page's address. The list, the failures by cause and bulk operations share it.
 
 use escapement_api::request::Parameters;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::Status;
 use escapement_service::TaskFilter;
 use escapement_service::agents::check_name;
 

@@ -1,10 +1,10 @@
 //! The list of monitors, with those that are down first.
 
 use askama::Template;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::{MonitorState, PingKind};
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::executions::state::Status;
+use escapement_domain::monitoring::monitor::{MonitorState, PingKind};
 use escapement_security::Permission;
 use escapement_service::monitors::{MonitorQuery, MonitorView, OVERVIEW_MONITORS_MAX};
 use escapement_service::{Caller, Consistency};
@@ -81,7 +81,7 @@ impl MonitorRow {
 pub(crate) async fn show(visitor: Visitor) -> Page {
     let mut parameters = visitor.call.parameters()?;
     let search = parameters.text("search").unwrap_or_default();
-    let state = parameters.choice("state", MonitorState::WORDS);
+    let state = parameters.choice("state", MonitorState::NAMES);
     let from: Option<TaskId> = parameters.id("from");
     let start = first_row(&mut parameters);
     parameters.finish()?;

@@ -1,6 +1,6 @@
 //! The open incidents of the notifications page as CSV.
 
-use escapement_domain::incident::IncidentKind;
+use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_service::ProblemView;
 use escapement_service::notifications::IncidentView;
 

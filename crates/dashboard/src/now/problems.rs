@@ -1,8 +1,8 @@
 //! The rows of the list of problems, each with the buttons and links that deal with it. The service decides what is a problem.
 
-use escapement_domain::agent::is_node_host;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Verdict;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::hosts::is_node_host;
+use escapement_domain::monitoring::ledger::Verdict;
 use escapement_responses::open_problems::undone_work;
 use escapement_security::Permission;
 use escapement_service::problems::{Problem, ProblemKind, Remedy};

@@ -3,14 +3,14 @@
 //! Only events name their actor, and they are indexed by task. A bounded number of the task's events is read
 //! after the execution's start and before its end.
 
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::{CancelCause, Occurrence, Status};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::workflows::WorkflowEvent;
 use escapement_service::read_models::{AttemptWorker, ExecutionRow, StreamPage};
 use escapement_service::{Caller, Consistency, Service, ServiceError};
 

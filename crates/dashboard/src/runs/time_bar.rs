@@ -1,7 +1,7 @@
 //! The bar that explains an execution's time: its waits, its attempts and its expected end.
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
 use escapement_service::read_models::{AttemptEnding, ExecutionQuery, ExecutionRow};
 use escapement_service::{Caller, Consistency};
 

@@ -1,7 +1,7 @@
 //! The form of an alert rule.
 
 use escapement_api::problem::Problem;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_responses::alerts::Alert;
 use escapement_service::alerts::input::alert_rule;
 use escapement_service::alerts::{AlertMetric, HostMetric, ResultRule};
@@ -27,12 +27,12 @@ impl Setting for AlertRules {
     };
 
     fn sections(_visitor: &Visitor) -> Vec<Section> {
-        let metrics = AlertMetric::WORDS.iter().map(|(word, metric)| (*word, metric_label(*metric)));
+        let metrics = AlertMetric::NAMES.iter().map(|(word, metric)| (*word, metric_label(*metric)));
         let metrics = metrics.chain([(ResultRule::FIGURE, "A number in the results of tasks")]);
         let metrics =
-            metrics.chain(HostMetric::WORDS.iter().map(|(word, metric)| (*word, host_label(*metric))));
+            metrics.chain(HostMetric::NAMES.iter().map(|(word, metric)| (*word, host_label(*metric))));
         let mut condition = vec![Field::new(Select, "figure", "Metric").choices(metrics)];
-        for (word, metric) in AlertMetric::WORDS {
+        for (word, metric) in AlertMetric::NAMES {
             condition.push(threshold(*metric).only_for(word));
             if metric.is_queue_metric() {
                 condition
@@ -41,7 +41,7 @@ impl Setting for AlertRules {
         }
         condition.extend(result_fields().map(|field| field.only_for(ResultRule::FIGURE)));
         condition.extend(each_run_fields().map(|field| field.only_for(AlertMetric::Duration.word())));
-        for (word, metric) in HostMetric::WORDS {
+        for (word, metric) in HostMetric::NAMES {
             let is_load = *metric == HostMetric::Load;
             let hint = if is_load {
                 "The highest load for each processor, such as `1.5`."

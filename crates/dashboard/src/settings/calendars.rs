@@ -1,7 +1,7 @@
 //! The list of calendars and their form.
 
 use escapement_api::problem::Problem;
-use escapement_domain::limits::CALENDARS_MAX;
+use escapement_domain::base::limits::CALENDARS_MAX;
 use escapement_domain::schedule::calendar::CalendarMode;
 use escapement_responses::schedules::calendar::Calendar;
 use escapement_security::Permission;

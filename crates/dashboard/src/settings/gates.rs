@@ -1,8 +1,8 @@
 //! The forms of pools and limits. A limit is named `kind:name`, such as `label:team=qa`.
 
 use escapement_api::problem::Problem;
-use escapement_domain::limits::CAPACITY_MAX;
-use escapement_domain::replica::placement::ConcurrencyLimit;
+use escapement_domain::base::limits::CAPACITY_MAX;
+use escapement_domain::placement::ConcurrencyLimit;
 use escapement_formats::json::read;
 use escapement_responses::limits::gate::{Limit, Pool};
 use escapement_service::limits::gate_input::{LimitCapacity, limit};

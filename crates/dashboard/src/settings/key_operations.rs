@@ -149,7 +149,7 @@ async fn revocation_page(visitor: &Visitor, name: &str) -> Result<Option<FormPag
         items.push(format!("{} more", tasks.len() - items.len()));
     }
 
-    let subject_of = escapement_domain::security::ApiKey::subject;
+    let subject_of = escapement_domain::tenants::security::ApiKey::subject;
     let mut owners = vec![visitor.caller.principal.subject.clone()];
     for key in all_keys(visitor).await? {
         if owners[0] != subject_of(&key.name) {

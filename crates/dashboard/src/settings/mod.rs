@@ -19,10 +19,10 @@ use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_documents::tasks::check_name;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::tasks::definition::Definition;
 use escapement_formats::json::{self, Node, ValidationError};
 use escapement_service::TaskFilter;
+use escapement_task_files::tasks::check_name;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 

@@ -1,8 +1,8 @@
 //! The form of a notification, with its channel and escalation steps.
 
 use escapement_api::problem::Problem;
-use escapement_domain::task::definition::{Definition, WorkKind as TaskKind};
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::tasks::definition::{Definition, WorkKind as TaskKind};
 use escapement_formats::json::ValidationError;
 use escapement_responses::notifications::Notification;
 use escapement_security::Permission;
@@ -137,7 +137,7 @@ fn channel(path: &str, none: Option<&'static str>) -> Vec<Field> {
 
 /// The fields that select tasks.
 pub(super) fn task_scope() -> Vec<Field> {
-    let kinds = TaskKind::WORDS.iter().map(|(word, _)| (*word, word.replace('_', " ")));
+    let kinds = TaskKind::NAMES.iter().map(|(word, _)| (*word, word.replace('_', " ")));
     vec![
         Field::new(Lines, "tasks.names", "Task names").hint("Any of these, one per line."),
         Field::new(Labels, "tasks.labels", "Task labels").hint("All of these, one `name=value` per line."),

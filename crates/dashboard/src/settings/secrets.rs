@@ -1,7 +1,7 @@
 //! The list of secrets and their form.
 
 use escapement_api::problem::Problem;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::tasks::definition::Definition;
 use escapement_responses::access::Secret;
 use escapement_service::access::input::secret_change;
 use escapement_service::tasks::redaction::texts_with_secrets;

@@ -1,8 +1,8 @@
 //! Converts between a field's JSON value and the text in its form control.
 
-use escapement_documents::files::read_value;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::local_time;
-use escapement_domain::timestamp::Timestamp;
+use escapement_task_files::files::read_value;
 use serde_json::{Map, Value, json};
 
 use super::{Context, phrases, yaml};

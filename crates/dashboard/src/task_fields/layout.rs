@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use askama::Template;
 use askama::filters::HtmlSafe;
-use escapement_documents::files::line_in_task;
-use escapement_domain::collecting::SharedSort as _;
+use escapement_domain::base::collecting::SharedSort as _;
 use escapement_formats::json::ValidationError;
+use escapement_task_files::files::line_in_task;
 
 use super::catalog::{Field, STEP, Section, TASK};
 use super::control::Control;

@@ -2,8 +2,8 @@
 
 use chrono::{NaiveDate, NaiveTime, TimeZone as _, Timelike as _, Weekday};
 use chrono_tz::Tz;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::local_time;
-use escapement_domain::timestamp::Timestamp;
 use escapement_formats::duration;
 
 /// The trigger type that a phrase describes, and its expression, interval or time.

@@ -1,7 +1,7 @@
 //! Edits the steps of a workflow. Only one step has controls at a time, which bounds the size of the page.
 
-use escapement_documents::tasks::minimal_steps;
 use escapement_formats::json::{ValidationError, escaped};
+use escapement_task_files::tasks::minimal_steps;
 use serde_json::{Value, json};
 
 use super::catalog::STEP;

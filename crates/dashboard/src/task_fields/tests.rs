@@ -51,7 +51,7 @@ fn every_label_has_a_field_and_every_choice_begins_with_its_default() {
         }
     }
 
-    let defaults = escapement_documents::tasks::defaults();
+    let defaults = escapement_task_files::tasks::defaults();
     let mut count = 0;
     for field in TASK.iter().flat_map(Section::fields) {
         if let (control::Control::Choice(words), Some(default)) =
@@ -163,8 +163,8 @@ steps:
     let definition = |document: &Value| {
         let text = document.to_string();
         let task = escapement_formats::json::parse(text.as_bytes()).expect("JSON");
-        let names = escapement_documents::tasks::TaskNames::new();
-        escapement_documents::tasks::validate_without_cluster(task, &names, Timestamp(0))
+        let names = escapement_task_files::tasks::TaskNames::new();
+        escapement_task_files::tasks::validate_without_cluster(task, &names, Timestamp(0))
             .expect("valid")
             .definition
     };

@@ -1,7 +1,7 @@
 //! The filters and order of the task list, as they appear in its URL.
 
 use escapement_api::request::Parameters;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_service::tasks::condition::TaskCondition;
 use escapement_service::tasks::survey::TaskOrder;
 use escapement_service::{TaskFilter, TaskState};
@@ -48,7 +48,7 @@ impl ListQuery {
         Self {
             search,
             label,
-            state: parameters.choice("state", TaskState::WORDS),
+            state: parameters.choice("state", TaskState::NAMES),
             show: parameters.choice("show", &SHOWS),
             order: parameters
                 .choice("sort", &ORDERS.map(|(word, order, _)| (word, order)))

@@ -1,6 +1,6 @@
 //! The chart of a task's latest executions in the task list.
 
-use escapement_domain::execution::state::Status;
+use escapement_domain::executions::state::Status;
 use escapement_service::read_models::ExecutionRow;
 
 use super::LateRuns;

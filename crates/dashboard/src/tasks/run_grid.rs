@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::ledger::Verdict;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::state::Status;
+use escapement_domain::monitoring::ledger::Verdict;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::steps::{WorkflowStep, WorkflowView};
 use escapement_service::{Caller, Consistency, LargeRead, TaskView};

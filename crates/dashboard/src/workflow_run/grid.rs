@@ -1,6 +1,6 @@
 //! The grid of hosts by steps on the page of a run.
 
-use escapement_domain::execution::state::Status;
+use escapement_domain::executions::state::Status;
 use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::host_grid::{HostGrid, HostRow};

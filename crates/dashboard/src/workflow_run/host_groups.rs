@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::execution::state::Status;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::executions::state::Status;
 use escapement_service::agents::AgentView;
 use escapement_service::executions::causes::{error_of, pattern_of};
 use escapement_service::read_models::{ExecutionQuery, ExecutionRow};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_service::executions::artifacts::ArtifactQuery;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::test_results::CaseStatus;

@@ -1,8 +1,8 @@
 //! "Retry from here": what it repeats, and the question before it discards an approval or repeats an occurrence.
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::workflow::Plan;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::state::Status;
+use escapement_domain::workflows::Plan;
 use escapement_service::executions::corrections::RetryCorrection;
 use escapement_service::workflows::steps::WorkflowView;
 

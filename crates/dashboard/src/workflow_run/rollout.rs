@@ -1,7 +1,7 @@
 //! The chart of a run on each host: one box per host, in as many lanes as ran at once.
 
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::execution::state::Status;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::executions::state::Status;
 use escapement_service::workflows::steps::WorkflowStep;
 
 use super::Run;

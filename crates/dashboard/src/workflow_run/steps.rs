@@ -2,8 +2,8 @@
 
 use escapement_api::problem::Problem;
 use escapement_api::request::Parameters;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_responses::workflows::steps::host_reason;
 use escapement_service::executions::causes::error_of;
 use escapement_service::read_models::ExecutionRow;

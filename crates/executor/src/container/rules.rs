@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use escapement_domain::agent::image_matches;
+use escapement_domain::hosts::image_matches;
 use escapement_formats::container::{check_image, check_mount_path};
 use escapement_formats::json::shown;
 use serde::{Deserialize, Serialize};

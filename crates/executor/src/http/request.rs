@@ -7,8 +7,8 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::task::action::HttpAction;
-use escapement_domain::task::body_format::BodyFormat;
+use escapement_domain::tasks::action::HttpAction;
+use escapement_domain::tasks::body_format::BodyFormat;
 use escapement_telemetry::traceparent;
 use http_body_util::Full;
 use hyper::Method;

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use escapement_actors::ports::OutputStream;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::limits::RESULT_BYTES_MAX;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::base::limits::RESULT_BYTES_MAX;
+use escapement_domain::base::timestamp::Span;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -70,7 +70,7 @@ fn post(url: &str) -> HttpAction {
         url: url.into(),
         headers: BTreeMap::new(),
         body: Some(r#"{"a":1}"#.into()),
-        completion: escapement_domain::task::action::Completion::Response,
+        completion: escapement_domain::tasks::action::Completion::Response,
     }
 }
 

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::sync::Arc;
 
-use escapement_domain::execution::cause::headline;
-use escapement_domain::record::Hash;
+use escapement_domain::executions::cause::headline;
+use escapement_domain::messages::record::Hash;
 
 use super::results::{AttemptResults, CaseResult, CaseStatus, PROBABLY_TODO};
 use super::suites::Runner;

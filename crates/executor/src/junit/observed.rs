@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use escapement_domain::task::action::Action;
+use escapement_domain::tasks::action::Action;
 use regex::Regex;
 
 /// What runners print when they stop before their last test.

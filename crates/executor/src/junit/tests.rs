@@ -4,8 +4,8 @@ mod identity;
 mod outcomes;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::test_history::mark_as_cases;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::executions::test_history::mark_as_cases;
 
 use super::CaseStatus::{Failed, Flaky, Passed, Skipped};
 use super::collector::Collector;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::execution::artifact::link_destination;
+use escapement_domain::executions::artifact::link_destination;
 
 /// Links that are followed for one, as in Linux.
 const HOPS_MAX: usize = 40;

@@ -2,7 +2,7 @@
 //!
 //! The kernel keeps one total of CPU time, and one peak of memory, for all children that a process has reaped.
 
-use escapement_domain::execution::usage::Usage;
+use escapement_domain::executions::usage::Usage;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike as _;
 

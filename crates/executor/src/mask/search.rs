@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_domain::task::action::Action;
+use escapement_domain::tasks::action::Action;
 
 use super::automaton::{Automaton, Pattern};
 use super::public_start::public_bytes;

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactWriter, AttemptOrder};
-use escapement_domain::execution::artifact;
-use escapement_domain::json::Json;
-use escapement_domain::task::parameter_kinds::{FILES_DIRECTORY, ParameterKind};
+use escapement_domain::base::json::Json;
+use escapement_domain::executions::artifact;
+use escapement_domain::tasks::parameter_kinds::{FILES_DIRECTORY, ParameterKind};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use escapement_actors::ports::{AttemptEnd, AttemptOrder, OutputChunk, OutputSink, OutputStream};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::task::action::Action;
-use escapement_domain::workflow::{CheckoutOptions, Workspace};
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::workflows::{CheckoutOptions, Workspace};
 use escapement_formats::json::shown;
 use parking_lot::Mutex;
 

@@ -14,10 +14,10 @@ use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::AttemptEnd;
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::json::Json;
-use escapement_domain::task::action::Action;
-use escapement_domain::workflow::WorkspaceRun;
+use escapement_domain::base::json::Json;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::workflows::WorkspaceRun;
 use rustix::fs::{Mode, OFlags};
 use serde::{Deserialize, Serialize};
 

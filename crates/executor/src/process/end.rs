@@ -3,11 +3,11 @@
 use std::ops::ControlFlow;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder};
-use escapement_domain::codec::Since;
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::execution::usage::Usage;
-use escapement_domain::task::script::Script;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::executions::usage::Usage;
+use escapement_domain::tasks::script::Script;
 
 use super::super::junit::{Engine, RetryItems};
 use super::super::launcher::GuardianMessage;

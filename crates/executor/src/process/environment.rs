@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::run_values::VARIABLE_PREFIX;
-use escapement_domain::task::action::{Action, ProcessAction};
-use escapement_domain::task::texts::INPUT_PREFIX;
-use escapement_domain::workflow::split::{COUNT_VARIABLE, INDEX_VARIABLE};
+use escapement_domain::starts::run_values::VARIABLE_PREFIX;
+use escapement_domain::tasks::action::{Action, ProcessAction};
+use escapement_domain::tasks::texts::INPUT_PREFIX;
+use escapement_domain::workflows::split::{COUNT_VARIABLE, INDEX_VARIABLE};
 use escapement_telemetry::traceparent;
 
 use super::super::file_rules::{FileRules, is_within};

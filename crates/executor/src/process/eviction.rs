@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use escapement_actors::ports::AttemptEnd;
-use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::executions::failure::FailureClass;
 use rustix::fs::{Mode, OFlags};
 
 use super::program::Program;

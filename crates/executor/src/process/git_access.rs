@@ -6,7 +6,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use escapement_domain::task::action::{Action, ProcessAction};
+use escapement_domain::tasks::action::{Action, ProcessAction};
 
 use crate::container::TOKEN_FILE;
 use crate::launcher::Launch;

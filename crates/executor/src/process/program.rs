@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::task::action::{Action, ProcessAction};
-use escapement_domain::task::script::InterpreterSource;
-use escapement_domain::task::texts::JSON_INPUTS;
+use escapement_domain::tasks::action::{Action, ProcessAction};
+use escapement_domain::tasks::script::InterpreterSource;
+use escapement_domain::tasks::texts::JSON_INPUTS;
 
 use super::environment::{TEMP_VARIABLE, chosen_directory, environment, own_variables, search_path};
 use super::fork_client::GuardianOwner;

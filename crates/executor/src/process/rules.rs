@@ -4,7 +4,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use escapement_domain::task::action::ProcessLimits;
+use escapement_domain::tasks::action::ProcessLimits;
 
 use crate::rules::output_limit;
 use crate::users::Identities;

@@ -16,9 +16,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 
 use escapement_actors::ports::{AttemptFailure, OutputStream};
-use escapement_domain::execution::usage::Usage;
-use escapement_domain::task::action::{ProcessAction, ProcessLimits};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::usage::Usage;
+use escapement_domain::tasks::action::{ProcessAction, ProcessLimits};
 use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 use tokio::process::Command;

@@ -7,12 +7,12 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::{AttemptEnd, AttemptOrder, Finished};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::json::Json;
-use escapement_domain::task::action::Action;
-use escapement_domain::template::as_text;
-use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::{Workspace, WorkspaceRun};
+use escapement_domain::base::json::Json;
+use escapement_domain::base::template::as_text;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::workflows::{Workspace, WorkspaceRun};
 
 use super::checkout::{Checkout, Revision};
 use super::cleanup::{DirectoryGuard, remove_in_background};

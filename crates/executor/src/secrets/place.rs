@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use escapement_domain::json::{Json, quoted};
-use escapement_domain::task::action::HttpAction;
-use escapement_domain::task::body_format::BodyFormat;
-use escapement_domain::template::as_text;
+use escapement_domain::base::json::{Json, quoted};
+use escapement_domain::base::template::as_text;
+use escapement_domain::tasks::action::HttpAction;
+use escapement_domain::tasks::body_format::BodyFormat;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::json_cursor::JsonCursor;

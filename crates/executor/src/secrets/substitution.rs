@@ -8,14 +8,14 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use escapement_domain::braces;
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::json::Json;
-use escapement_domain::task::action::{ContainerAction, HttpAction, ProcessAction};
-use escapement_domain::task::parameters::Parameter;
-use escapement_domain::task::texts::{INPUT_KEY_SEPARATOR, INPUT_PREFIX, JSON_INPUTS};
-use escapement_domain::template::run_references;
-use escapement_domain::workflow::{CheckoutOptions, Workspace};
+use escapement_domain::base::braces;
+use escapement_domain::base::json::Json;
+use escapement_domain::base::template::run_references;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::tasks::action::{ContainerAction, HttpAction, ProcessAction};
+use escapement_domain::tasks::parameters::Parameter;
+use escapement_domain::tasks::texts::{INPUT_KEY_SEPARATOR, INPUT_PREFIX, JSON_INPUTS};
+use escapement_domain::workflows::{CheckoutOptions, Workspace};
 use escapement_security::credentials::{BASE_URL_RULE, base_reference, diverts_credentials, is_secret};
 use escapement_security::{Reference, references};
 use reqwest::Url;
@@ -457,8 +457,8 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use escapement_domain::json::quoted;
-    use escapement_domain::limits::SECRET_BYTES_MAX;
+    use escapement_domain::base::json::quoted;
+    use escapement_domain::base::limits::SECRET_BYTES_MAX;
 
     use super::*;
 

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use escapement_domain::codec::Since;
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::json::Json;
-use escapement_domain::sparse_box::SparseBox;
-use escapement_domain::task::action::{
+use escapement_domain::base::json::Json;
+use escapement_domain::base::sparse_box::SparseBox;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::tasks::action::{
     Action, Completion, ContainerAction, HttpAction, ProcessAction, ProcessLimits,
 };
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::inputs;
-use escapement_domain::task::script::{InterpreterSource, Script};
-use escapement_domain::task::texts::{JSON_INPUTS, References};
-use escapement_domain::task::trigger::Trigger;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::inputs;
+use escapement_domain::tasks::script::{InterpreterSource, Script};
+use escapement_domain::tasks::texts::{JSON_INPUTS, References};
+use escapement_domain::tasks::trigger::Trigger;
 use serde_json::{Value, json};
 
 use super::substitution::{Refusal, Substitution};

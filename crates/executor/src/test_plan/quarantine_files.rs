@@ -8,7 +8,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use escapement_domain::task::action::Action;
+use escapement_domain::tasks::action::Action;
 use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
 
 use super::runner_arguments::{Runner, write_plugin};

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
 
-use escapement_domain::task::action::Action;
+use escapement_domain::tasks::action::Action;
 
 use crate::junit::{commands_of, is_stand_in, numbered};
 

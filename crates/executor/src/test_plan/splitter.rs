@@ -13,12 +13,12 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder};
-use escapement_domain::execution::artifact::{self, Artifact};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::record::Hash;
-use escapement_domain::task::action::Action;
-use escapement_domain::timestamp::Span;
-use escapement_domain::workflow::split::RECEIPT_PATH;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::artifact::{self, Artifact};
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::workflows::split::RECEIPT_PATH;
 use futures::StreamExt as _;
 use rustix::fs::{CWD, Mode, mkfifoat};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::words::Words;
+use escapement_domain::base::enum_names::EnumNames;
+use escapement_domain::base::timestamp::{Span, Timestamp};
 
 use super::members::Prefix;
 use super::nearest::{shown, suggestion, unknown_name_error};
@@ -346,8 +346,8 @@ impl<'a> Field<'a> {
     }
 
     /// Reads an enum by its wire name.
-    pub fn word<T: Words>(&self, errors: &mut ValidationErrors) -> Option<T> {
-        self.choice(T::WORDS, errors)
+    pub fn word<T: EnumNames>(&self, errors: &mut ValidationErrors) -> Option<T> {
+        self.choice(T::NAMES, errors)
     }
 
     /// Reads one of the given names and returns its value.

@@ -1,10 +1,10 @@
 //! The execution API and the event log.
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::command::Programs;
+use escapement_domain::state::ClusterState;
 use escapement_security::Role;
 use escapement_service::testing::NOW;
 use serde_json::{Value, json};
@@ -44,7 +44,7 @@ async fn an_execution_is_returned_in_the_documented_shape() {
     api.node.advance(1_000);
     api.node.succeed(id_of(&running));
     let done = show(&api, &running).await;
-    let at = |millis: i64| json!(escapement_domain::timestamp::Timestamp(NOW.0 + millis).to_string());
+    let at = |millis: i64| json!(escapement_domain::base::timestamp::Timestamp(NOW.0 + millis).to_string());
     let expected = json!({
         "id": running["id"], "task_id": task["id"], "task_name": task["name"],
         "run_id": running["id"], "task_version": 1, "tenant": "acme", "trigger": "schedule",
@@ -136,7 +136,7 @@ async fn an_execution_is_cancelled_once_and_retried_when_it_failed() {
     let first = run(&api, &task).await;
     assert_eq!(post(&api, &first, "cancel").await.expect(202)["status"], json!("running"));
     post(&api, &first, "retry").await.problem(409, "wrong_status");
-    api.node.end(id_of(&first), escapement_domain::command::AttemptOutcome::Cancelled);
+    api.node.end(id_of(&first), escapement_domain::messages::command::AttemptOutcome::Cancelled);
     assert_eq!(show(&api, &first).await["status"], json!("cancelled"));
     post(&api, &first, "cancel").await.problem(409, "wrong_status");
     let again = post(&api, &first, "retry").await.expect(202);
@@ -174,7 +174,7 @@ async fn dead_letters_are_listed_and_retried_with_the_same_filter() {
     }
     api.node.advance(1_000);
     let late = run(&api, &task).await;
-    api.node.end(id_of(&late), escapement_domain::command::AttemptOutcome::TimedOut);
+    api.node.end(id_of(&late), escapement_domain::messages::command::AttemptOutcome::TimedOut);
     dead.push(text(&late, "id"));
     dead.reverse();
     let page = async |query: &str| {

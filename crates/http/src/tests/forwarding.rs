@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix_web::HttpMessage as _;
 use actix_web::http::Method;
 use actix_web::test::{TestRequest, call_service, read_body};
-use escapement_domain::command::Programs;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Keys;
 use escapement_telemetry::Metrics;
 use serde_json::{Value, json};

@@ -128,7 +128,7 @@ async fn a_key_gets_no_grant_that_its_creator_or_its_limits_exclude() {
 #[actix_web::test]
 async fn a_grant_shows_the_problems_of_its_tasks_and_no_others() {
     let api = Api::start_with(None);
-    api.node.worker(escapement_domain::command::Programs::Any);
+    api.node.worker(escapement_domain::messages::command::Programs::Any);
     let admin = api.token("ada", "acme", &[Role::Admin]);
     for (name, job) in [("patch-web", "patch"), ("payroll", "pay")] {
         let run = start(&api, &admin, &api.create(labelled(name, job)).await).await.expect(202);

@@ -1,7 +1,7 @@
 //! Hooks and their deliveries. `tests/webhooks/check.py` signs deliveries with the senders' libraries.
 
 use actix_web::http::Method;
-use escapement_domain::record::Hash;
+use escapement_domain::messages::record::Hash;
 use escapement_security::Role;
 use serde_json::{Value, json};
 

@@ -6,14 +6,16 @@ use std::sync::Arc;
 
 use actix_web::http::Method;
 use escapement_actors::intent::Intent;
-use escapement_domain::agent::{AgentEnd, AgentId, AgentReport, AgentRequest, AttemptUpdate, JoinToken};
-use escapement_domain::codec::Since;
-use escapement_domain::command::{AttemptOutcome, AttemptResult, Programs, Request, WorkerCapabilities};
-use escapement_domain::execution::failure::Failure;
-use escapement_domain::execution::state::Execution;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::record::Hash;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::failure::Failure;
+use escapement_domain::executions::state::Execution;
+use escapement_domain::hosts::{AgentEnd, AgentId, AgentReport, AgentRequest, AttemptUpdate, JoinToken};
+use escapement_domain::messages::command::{
+    AttemptOutcome, AttemptResult, Programs, Request, WorkerCapabilities,
+};
+use escapement_domain::messages::record::Hash;
 use escapement_security::Role;
 use escapement_service::executions::follow::{OutputFollower, OutputUpdate};
 use escapement_service::testing::{NOW, caller};

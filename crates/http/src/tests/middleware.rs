@@ -222,7 +222,7 @@ async fn membership_is_changed_by_a_cluster_admin() {
 #[actix_web::test]
 async fn draining_and_undraining_are_idempotent() {
     let api = Api::start();
-    api.node.worker(escapement_domain::command::Programs::Any);
+    api.node.worker(escapement_domain::messages::command::Programs::Any);
     let ask = async |path: &str| api.send_as_admin(ApiRequest::of(Method::POST, path)).await;
     for (path, work, drained) in [
         ("/api/cluster/nodes/1/drain", "draining", true),

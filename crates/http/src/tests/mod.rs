@@ -140,9 +140,9 @@ impl Api {
     /// A node that has adopted an older format.
     pub(crate) fn in_format(version: u8) -> Self {
         let node = TestNode::start();
-        node.scheduler(escapement_domain::command::Request::AdoptFormat {
+        node.scheduler(escapement_domain::messages::command::Request::AdoptFormat {
             version,
-            since: escapement_domain::codec::Since,
+            since: escapement_domain::encoding::codec::Since,
         });
         Self::on(node, Keys::from_bytes(SECRET).expect("a key"), None, Site::default())
     }

@@ -1,8 +1,8 @@
 //! Skipping, moving and restoring occurrences, and backfills.
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use escapement_service::testing::NOW;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use serde_json::json;
 

@@ -212,8 +212,10 @@ async fn a_followed_log_closes_when_its_task_loses_the_label_of_the_key() {
 async fn the_service_itself_creates_no_key_for_a_limited_key() {
     let api = Api::start_with(None);
     let mut caller = caller("key:ci", "acme", &[Role::Admin]);
-    let limits =
-        escapement_domain::security::KeyLimits { calls: vec!["create_api_key".into()], ..Default::default() };
+    let limits = escapement_domain::tenants::security::KeyLimits {
+        calls: vec!["create_api_key".into()],
+        ..Default::default()
+    };
     let wanted = ApiKeyInput {
         name: "new".into(),
         roles: vec![Role::Admin],

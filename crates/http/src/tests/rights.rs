@@ -1,8 +1,8 @@
 //! Rights apply to what really runs and to who really asks, not to a stand-in.
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::command::Programs;
 use escapement_security::{CustomRole, Role};
 use escapement_service::testing::NOW;
 use serde_json::{Value, json};

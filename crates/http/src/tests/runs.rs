@@ -1,8 +1,8 @@
 //! Runs of chains: reading them with their steps, and cancelling and retrying them as a whole.
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Steps of chains that were skipped: the status of their run, and what a retry may do.
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Execution statistics.
 
-use escapement_domain::command::Programs;
+use escapement_domain::messages::command::Programs;
 use serde_json::json;
 
 use super::{Api, manual, text, with};

@@ -1,7 +1,7 @@
 //! The task API.
 
 use actix_web::http::Method;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_security::Role;
 use escapement_service::testing::NOW;
 use serde_json::{Value, json};
@@ -231,7 +231,7 @@ async fn a_finished_task_cannot_be_paused_and_can_be_sent_back() {
     let at = NOW.plus(Span::seconds(60));
     let once = with(manual("once"), json!({ "trigger": { "type": "once", "at": at.to_string() } }));
     let task = api.create(once).await;
-    api.node.worker(escapement_domain::command::Programs::Any);
+    api.node.worker(escapement_domain::messages::command::Programs::Any);
     api.node.advance(60_000);
     api.node.fire(text(&task, "id").parse().expect("a UUID"), None);
     let path = path_of(&task);

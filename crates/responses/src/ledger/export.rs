@@ -2,7 +2,7 @@
 //!
 //! Invariant: both account for every occurrence, including those that are only counted.
 
-use escapement_domain::ledger::{Day, TaskDays, Verdict};
+use escapement_domain::monitoring::ledger::{Day, TaskDays, Verdict};
 use escapement_formats::csv::{self, Quoting};
 
 use super::{LedgerItem, LedgerTotals, Selection, is_exception, legend, mark, occurring};

@@ -6,10 +6,10 @@ pub mod rerun;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Counts, Day, Entry, TaskDays, Verdict};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::ledger::{Counts, Day, Entry, TaskDays, Verdict};
 use escapement_service::ledger::LedgerView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,6 +1,6 @@
 //! The rerun of a date.
 
-use escapement_domain::task::parameter_kinds::concealed;
+use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_formats::json::raw;
 use escapement_service::dates::{ListedRerun, RerunRequest};
 use serde::{Deserialize, Serialize};

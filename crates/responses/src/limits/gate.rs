@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::replica::placement::{self, ConcurrencyLimit};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::placement::{self, ConcurrencyLimit};
 use escapement_formats::string_enum;
 use escapement_service::{BreakerView, Caller, Claimant, GateView, Service};
 use serde::{Deserialize, Serialize};

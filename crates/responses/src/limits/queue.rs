@@ -1,7 +1,7 @@
 //! Response types for queues.
 
-use escapement_domain::replica::queue_counts::{QueueMetrics, Traffic};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::placement::rules::queue_counts::{QueueMetrics, Traffic};
 use escapement_service::{QueueDetails, QueueView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

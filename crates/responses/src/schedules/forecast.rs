@@ -1,6 +1,6 @@
 //! Response types for the load forecast.
 
-use escapement_domain::task::forecast::Peak;
+use escapement_domain::tasks::forecast::Peak;
 use escapement_service::{Load, TenantLoad};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

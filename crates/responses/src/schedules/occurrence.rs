@@ -1,9 +1,9 @@
 //! Response types for changes to single occurrences, and for backfills.
 
-use escapement_domain::command::OccurrenceOverride;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::state::Override;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::command::OccurrenceOverride;
+use escapement_domain::tasks::state::Override;
 use escapement_service::BackfillView;
 use escapement_service::schedules::occurrence_input::{Deed, OccurrenceChange};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! Response types for atomic changes to several tasks.
 
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
 use escapement_service::AppliedTasks;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

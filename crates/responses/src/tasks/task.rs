@@ -1,12 +1,12 @@
 //! Response types for tasks.
 
-use escapement_documents::tasks::{Kind, TaskDefinition};
-use escapement_domain::task::state::LastExecution as DomainLastExecution;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::tasks::state::LastExecution as DomainLastExecution;
 use escapement_formats::string_enum;
 use escapement_service::tasks::holds::PauseEffect;
 use escapement_service::tasks::view::LoanView;
 use escapement_service::{PlannedChange, PlannedTask, TaskView, Upcoming};
+use escapement_task_files::tasks::{Kind, TaskDefinition};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

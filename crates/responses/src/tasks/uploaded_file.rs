@@ -1,6 +1,6 @@
 //! The response to the upload of a file.
 
-use escapement_domain::task::parameter_kinds::Upload;
+use escapement_domain::tasks::parameter_kinds::Upload;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,7 +1,7 @@
 //! Types for the versions of a task's definition.
 
-use escapement_documents::tasks::{TaskDefinition, changed_fields, definition_json};
 use escapement_service::DefinitionVersion;
+use escapement_task_files::tasks::{TaskDefinition, changed_fields, definition_json};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;

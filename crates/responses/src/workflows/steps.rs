@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::state::Status as DomainStatus;
-pub use escapement_domain::workflow::item_label;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::executions::state::Status as DomainStatus;
+pub use escapement_domain::workflows::item_label;
 use escapement_service::access::ScopedNames;
 use escapement_service::read_models::ExecutionRow;
 use escapement_service::workflows::steps::{WholeRun, WorkflowStep, WorkflowView};

@@ -1,7 +1,7 @@
 //! What is masked in a definition, and what is left alone.
 
-use escapement_domain::task::action::ProcessAction;
-use escapement_domain::task::script::{InterpreterSource, Script};
+use escapement_domain::tasks::action::ProcessAction;
+use escapement_domain::tasks::script::{InterpreterSource, Script};
 use serde_json::json;
 
 use super::*;

@@ -7,8 +7,8 @@
 
 use std::ops::Range;
 
-use escapement_domain::braces;
-use escapement_domain::task::parameter_kinds::MASK;
+use escapement_domain::base::braces;
+use escapement_domain::tasks::parameter_kinds::MASK;
 
 use crate::credentials::{is_credential_name, is_secret_header};
 

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::API_KEY_USE_RECORD_INTERVAL;
-use escapement_domain::replica::api_keys::KeyRefusal;
-use escapement_domain::replica::security::StoredApiKey;
-use escapement_domain::response::Rejection;
-use escapement_domain::security::{API_KEY_SUBJECT, ApiKey, KeyLimits, SecurityRequest, Suspension};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::API_KEY_USE_RECORD_INTERVAL;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::tenants::rules::api_keys::KeyRefusal;
+use escapement_domain::tenants::rules::security::StoredApiKey;
+use escapement_domain::tenants::security::{API_KEY_SUBJECT, ApiKey, KeyLimits, SecurityRequest, Suspension};
 use escapement_formats::json::ValidationError;
 use escapement_security::{ApiKeyText, CustomRoles, Keys, Permission, Principal, Role, TokenError};
 

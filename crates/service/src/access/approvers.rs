@@ -3,7 +3,7 @@
 //! An approval names a role, not permissions. An API key or a grant therefore counts only if the person who created it
 //! had that role: otherwise anyone who manages tokens could give it to themselves.
 
-use escapement_domain::replica::ClusterState;
+use escapement_domain::state::ClusterState;
 use escapement_security::{Principal, Role};
 
 use super::AccessService;

@@ -8,13 +8,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use escapement_actors::ports::AttemptOrder;
-use escapement_documents::tasks::placed_actions;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::security::{API_KEY_SUBJECT, ApiKey, KeyLimits};
-use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::definition::{Author, Definition};
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::tasks::action::{Action, Operation};
+use escapement_domain::tasks::definition::{Author, Definition};
+use escapement_domain::tenants::security::{API_KEY_SUBJECT, ApiKey, KeyLimits};
 use escapement_formats::json::ValidationError;
 use escapement_security::{CustomRole, CustomRoles, Keys, Permission, Principal, Role};
+use escapement_task_files::tasks::placed_actions;
 use serde_json::Value;
 
 use super::AccessService;

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{check_name, labels};
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::grant::{GROUP_SUBJECT, Grant, StoredGrant};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::Rejection;
-use escapement_domain::security::{API_KEY_SUBJECT, SecurityRequest};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::grant::{GROUP_SUBJECT, Grant, StoredGrant};
+use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityRequest};
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::grants::{GrantedRole, TASK_PERMISSIONS};
 use escapement_security::{CustomRoles, Keys, Permission, Principal, Role, SUBJECT_BYTES_MAX};
+use escapement_task_files::tasks::{check_name, labels};
 use utoipa::ToSchema;
 
 use super::AccessService;

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_documents::tasks::{check_name, labels};
-use escapement_domain::limits::{API_KEYS_MAX, SECRET_BYTES_MAX, SECRET_OWNERS_MAX, TOKEN_ID_BYTES_MAX};
-use escapement_domain::security as domain;
-use escapement_domain::security::KeyLimits;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::limits::{
+    API_KEYS_MAX, SECRET_BYTES_MAX, SECRET_OWNERS_MAX, TOKEN_ID_BYTES_MAX,
+};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::tenants::security as domain;
+use escapement_domain::tenants::security::KeyLimits;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::{CustomRoles, Role, SUBJECT_BYTES_MAX};
+use escapement_task_files::tasks::{check_name, labels};
 use utoipa::ToSchema;
 
 use crate as service;
@@ -74,7 +76,7 @@ request_body! {
         /// The key can only access tasks whose every `hosts.match` includes all of these labels. With `labels`, it can
         /// also access tasks without `hosts`.
         #[schema(example = json!({"role": "web"}))]
-        host_labels: BTreeMap<String, String> = optional(escapement_documents::tasks::labels) or BTreeMap::new(),
+        host_labels: BTreeMap<String, String> = optional(escapement_task_files::tasks::labels) or BTreeMap::new(),
         /// The operation ids that the key may call. If empty, all that its roles allow.
         #[schema(example = json!(["run_task", "get_execution"]))]
         calls: Vec<Arc<str>> as Vec<String> = optional(calls) or Vec::new(),

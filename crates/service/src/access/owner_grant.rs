@@ -7,9 +7,9 @@
 
 use std::sync::Arc;
 
-use escapement_domain::replica::ClusterState;
-use escapement_domain::security::API_KEY_SUBJECT;
-use escapement_domain::task::definition::Author;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::definition::Author;
+use escapement_domain::tenants::security::API_KEY_SUBJECT;
 
 use crate::caller::Caller;
 use crate::tasks::authorship::label_limit;

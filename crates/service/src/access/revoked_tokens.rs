@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::replica::security::RevokedToken;
-use escapement_domain::security::SecurityRequest;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::tenants::rules::security::RevokedToken;
+use escapement_domain::tenants::security::SecurityRequest;
 use escapement_security::Permission;
 
 use super::AccessService;

@@ -10,16 +10,16 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use escapement_domain::by_date::DateEvent;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::security::KeyLimits;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::name::{HIDDEN_NAME, StoredError, TaskName, error_for_reader, risk_for_reader};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::state::Task;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::dependencies::by_date::DateEvent;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::name::{HIDDEN_NAME, StoredError, TaskName, error_for_reader, risk_for_reader};
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::state::Task;
+use escapement_domain::tenants::security::KeyLimits;
 use escapement_security::grants::GrantedRole;
 use escapement_security::{Denied, Permission, Principal};
 

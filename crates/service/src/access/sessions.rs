@@ -2,11 +2,11 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::{OLDEST, Since};
-use escapement_domain::command::Request;
-use escapement_domain::security::SecurityRequest;
-use escapement_domain::session::{EndedSession, SessionId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::{OLDEST, Since};
+use escapement_domain::messages::command::Request;
+use escapement_domain::tenants::security::SecurityRequest;
+use escapement_domain::tenants::session::{EndedSession, SessionId};
 use escapement_security::{Principal, TokenError};
 
 use super::AccessService;

@@ -3,10 +3,10 @@
 //! Host labels are checked against a step's selector and not against the hosts that match now, so the limit also holds
 //! for agents that join or are relabelled later. The host itself checks the program, its user and its directory.
 
-use escapement_domain::agent::Hosts;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::security::KeyLimits;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::hosts::Hosts;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tenants::security::KeyLimits;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Principal};
 

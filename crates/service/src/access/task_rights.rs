@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::state::Task;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::state::Task;
 use escapement_security::Permission;
 use escapement_security::grants::GrantedRole;
 

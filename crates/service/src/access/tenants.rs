@@ -2,11 +2,11 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::response::Accepted;
-use escapement_domain::tenant::TenantDeletion;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::Accepted;
+use escapement_domain::tenants::deletion::TenantDeletion;
 use escapement_security::Permission;
 
 use super::AccessService;

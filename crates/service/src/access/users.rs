@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::replica::security::DisabledUser;
-use escapement_domain::security::{API_KEY_SUBJECT, SecurityRequest};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::tenants::rules::security::DisabledUser;
+use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityRequest};
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Principal, TokenError};
 

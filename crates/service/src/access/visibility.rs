@@ -1,17 +1,17 @@
 //! Applies a caller's [scopes](super::scope) to the tasks and executions that a request names by id.
 
 use escapement_boxed::boxed;
-use escapement_documents::tasks::TaskNames;
-use escapement_domain::by_date::RerunRejection;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::response::Rejection;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::name::HIDDEN_NAME;
-use escapement_domain::task::rules::{Requirement, SchedulingRules};
-use escapement_domain::task::state::Task;
-use escapement_domain::workflow::Step;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::dependencies::by_date::RerunRejection;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::name::HIDDEN_NAME;
+use escapement_domain::tasks::scheduling_rules::{Requirement, SchedulingRules};
+use escapement_domain::tasks::state::Task;
+use escapement_domain::workflows::Step;
 use escapement_formats::json::ValidationError;
+use escapement_task_files::tasks::TaskNames;
 
 use super::AccessService;
 use crate::caller::{Caller, Consistency};

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_documents::tasks::labels;
-use escapement_domain::agent::{AgentRejection, Labels, is_node_host};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::limits::{AGENT_NAME_BYTES_MAX, AGENTS_MAX};
-use escapement_domain::task::state::PauseTerms;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::limits::{AGENT_NAME_BYTES_MAX, AGENTS_MAX};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::hosts::{AgentRejection, Labels, is_node_host};
+use escapement_domain::tasks::state::PauseTerms;
 use escapement_formats::json::{Field, Node, Shape, ValidationError, ValidationErrors, read, request_body};
+use escapement_task_files::tasks::labels;
 use utoipa::ToSchema;
 
 use crate::schedules::occurrence_input::future_instant;

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::agent::{
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::{
     Agent, AgentRejection, AgentRequest, Labels, agent_id, is_node_host, node_host,
 };
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::Rejection;
-use escapement_domain::task::state::PauseTerms;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::PauseTerms;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::agent::{AgentRejection, AgentRequest, JoinToken};
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::{AgentRejection, AgentRequest, JoinToken};
+use escapement_domain::messages::command::Request;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 use escapement_security::agent_credentials::JoinTokenText;

@@ -8,10 +8,10 @@ use escapement_actors::host_samples::{
     HostSample, PROGRAMS_MAX, ProgramSample, SAMPLE_INTERVAL, SampleQuery,
 };
 use escapement_boxed::boxed;
-use escapement_domain::agent::{AgentId, agent_id, node_host};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::task::rules::Requirement;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::hosts::{AgentId, agent_id, node_host};
+use escapement_domain::tasks::scheduling_rules::Requirement;
 use escapement_formats::json::ValidationError;
 
 use super::AgentService;

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::alert::AlertFinding;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::monitoring::alert::AlertFinding;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 

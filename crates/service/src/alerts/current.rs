@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use escapement_domain::alert::AlertFinding;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::replica::alerts::StoredAlert;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::alert::AlertFinding;
+use escapement_domain::monitoring::rules::alerts::StoredAlert;
 use parking_lot::Mutex;
 
 use super::disk_forecast::DiskHistory;

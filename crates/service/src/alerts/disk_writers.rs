@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_security::Permission;
 
 use super::AlertService;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use escapement_actors::disk_space::Level;
 use escapement_boxed::boxed;
-use escapement_domain::agent::node_host;
-use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::replica::alerts::StoredAlert;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::hosts::node_host;
+use escapement_domain::monitoring::rules::alerts::StoredAlert;
 use escapement_executor::WORKSPACES_FACT;
 
 use super::disk_forecast::{Forecast, rounded};

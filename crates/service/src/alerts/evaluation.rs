@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::alert::{AlertFinding, AlertRequest};
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::state::{Execution, Stage, Status};
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::replica::alerts::StoredAlert;
-use escapement_domain::task::rules::Requirement;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::{Execution, Stage, Status};
+use escapement_domain::monitoring::alert::{AlertFinding, AlertRequest};
+use escapement_domain::monitoring::rules::alerts::StoredAlert;
+use escapement_domain::tasks::scheduling_rules::Requirement;
 use escapement_security::{Principal, Role};
 
 use super::service::read_rule;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::host_samples::HostSample;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::words::Words;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::enum_names::EnumNames;
 use escapement_formats::json::{Field, Node, ValidationError, read_object};
 use escapement_security::Permission;
 use serde::{Deserialize, Serialize};
@@ -33,15 +33,15 @@ pub enum HostMetric {
     DiskFree,
 }
 
-impl Words for HostMetric {
-    const WORDS: &'static [(&'static str, Self)] = &[
+impl EnumNames for HostMetric {
+    const NAMES: &'static [(&'static str, Self)] = &[
         ("host_load", Self::Load),
         ("host_memory_free", Self::MemoryFree),
         ("host_disk_free", Self::DiskFree),
     ];
 
     fn word(self) -> &'static str {
-        Self::WORDS.iter().find(|(_, metric)| *metric == self).map_or("", |(word, _)| word)
+        Self::NAMES.iter().find(|(_, metric)| *metric == self).map_or("", |(word, _)| word)
     }
 }
 

@@ -1,11 +1,11 @@
 //! Validates alert rules.
 
-use escapement_documents::tasks::check_name;
-use escapement_domain::timestamp::Span;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::timestamp::Span;
 use escapement_formats::json::{
     Encode, Field, Node, ValidationError, ValidationErrors, read, request_body, unknown_name_error,
 };
+use escapement_task_files::tasks::check_name;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -125,7 +125,7 @@ pub fn alert_rule(node: Node<'_>) -> Result<AlertRule, Vec<ValidationError>> {
     if figure == AlertMetric::Duration.word() && judges_each_run(node) {
         return duration_rule(node).map(AlertRule::Result);
     }
-    if HostMetric::WORDS.iter().any(|(word, _)| *word == figure) {
+    if HostMetric::NAMES.iter().any(|(word, _)| *word == figure) {
         return host_rule(node).map(AlertRule::Host);
     }
 
@@ -186,10 +186,10 @@ fn value(metric: AlertMetric, field: &Field<'_>, errors: &mut ValidationErrors) 
         AlertMetric::FailureRate => field.per_mille(0..=1_000, errors).map(u64::from),
         AlertMetric::DiskFree => field.integer(1..=u64::MAX, errors),
         AlertMetric::QueueLength => field.integer(0..=u64::MAX, errors),
-        AlertMetric::DiskFullIn => {
-            field.span(Span::minutes(1)..=escapement_domain::limits::SPAN_MAX, errors).map(|span| span.0)
-        }
-        _ => field.span(Span::ZERO..=escapement_domain::limits::SPAN_MAX, errors).map(|span| span.0),
+        AlertMetric::DiskFullIn => field
+            .span(Span::minutes(1)..=escapement_domain::base::limits::SPAN_MAX, errors)
+            .map(|span| span.0),
+        _ => field.span(Span::ZERO..=escapement_domain::base::limits::SPAN_MAX, errors).map(|span| span.0),
     }
 }
 

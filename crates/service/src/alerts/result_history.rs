@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::alert::AlertFinding;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::replica::alerts::StoredAlert;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Status;
+use escapement_domain::monitoring::alert::AlertFinding;
+use escapement_domain::monitoring::rules::alerts::StoredAlert;
 use escapement_security::Permission;
 
 use super::backtest::{FINDINGS_MAX, refused};

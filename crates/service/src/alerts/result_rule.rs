@@ -6,13 +6,13 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::json::steps;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::item_label;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::json::steps;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::item_label;
 use escapement_formats::json::{self, Shape};
 use serde::{Deserialize, Serialize};
 use serde_json::Number;

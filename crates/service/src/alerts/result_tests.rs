@@ -1,11 +1,11 @@
 //! Rules on results see every success once, also across a change of the leader.
 
-use escapement_domain::alert::AlertEvent;
-use escapement_domain::command::{AttemptOutcome, Programs};
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::command::{AttemptOutcome, Programs};
+use escapement_domain::messages::event::Event;
+use escapement_domain::monitoring::alert::AlertEvent;
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_formats::json;
 use escapement_security::Role;
 use serde_json::{Value, json};

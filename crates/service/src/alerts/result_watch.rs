@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::alert::{AlertEvent, AlertFinding, AlertRequest};
-use escapement_domain::codec::Since;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::alert::{AlertEvent, AlertFinding, AlertRequest};
 
 use super::evaluation::{PAGE, alerts_caller};
 use super::result_history::{SamplesByItem, result_rule_of};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::timestamp::Span;
-use escapement_domain::words::Words;
+use escapement_domain::base::enum_names::EnumNames;
+use escapement_domain::base::timestamp::Span;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -50,8 +50,8 @@ impl AlertMetric {
     }
 }
 
-impl Words for AlertMetric {
-    const WORDS: &'static [(&'static str, Self)] = &[
+impl EnumNames for AlertMetric {
+    const NAMES: &'static [(&'static str, Self)] = &[
         ("failure_rate", Self::FailureRate),
         ("lateness", Self::Lateness),
         ("start_delay", Self::StartDelay),
@@ -65,7 +65,7 @@ impl Words for AlertMetric {
     ];
 
     fn word(self) -> &'static str {
-        Self::WORDS.iter().find(|(_, metric)| *metric == self).map_or("", |(word, _)| word)
+        Self::NAMES.iter().find(|(_, metric)| *metric == self).map_or("", |(word, _)| word)
     }
 }
 
@@ -143,11 +143,11 @@ static ALL_TASKS: TaskScope =
 impl AlertRule {
     /// The values of `figure`.
     pub fn figures() -> impl Iterator<Item = &'static str> {
-        AlertMetric::WORDS
+        AlertMetric::NAMES
             .iter()
             .map(|(word, _)| *word)
             .chain([ResultRule::FIGURE])
-            .chain(HostMetric::WORDS.iter().map(|(word, _)| *word))
+            .chain(HostMetric::NAMES.iter().map(|(word, _)| *word))
     }
 
     /// The rule, if it is on a metric.

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::alert::{AlertFinding, AlertRequest};
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::replica::alerts::StoredAlert;
-use escapement_domain::response::Rejection;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::monitoring::alert::{AlertFinding, AlertRequest};
+use escapement_domain::monitoring::rules::alerts::StoredAlert;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 

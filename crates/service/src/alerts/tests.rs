@@ -2,12 +2,12 @@
 
 use escapement_actors::disk_space::Level;
 use escapement_actors::ports::DiskUse;
-use escapement_domain::agent::{AgentReport, AgentRequest};
-use escapement_domain::alert::AlertEvent;
-use escapement_domain::codec::{Since, VERSION};
-use escapement_domain::command::{Programs, Request, WorkerCapabilities};
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_domain::hosts::{AgentReport, AgentRequest};
+use escapement_domain::messages::command::{Programs, Request, WorkerCapabilities};
+use escapement_domain::messages::event::Event;
+use escapement_domain::monitoring::alert::AlertEvent;
 use escapement_executor::WORKSPACES_FACT;
 use escapement_formats::json;
 use escapement_security::Role;

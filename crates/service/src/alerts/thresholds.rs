@@ -4,8 +4,8 @@
 //! deviation (MAD). A single bad day changes neither.
 
 use escapement_actors::projection::{ExecutionRow, MillisHistogram, Rollup};
-use escapement_domain::execution::state::Status;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
 
 use super::rule::{AlertMetric, MetricRule};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::execution::usage::Usage;
+use escapement_domain::executions::usage::Usage;
 
 use super::{AlertService, ResultPoint, ResultSeries};
 use crate::error::ServiceError;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::shard::Location;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::messages::record::Record;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::shard::Location;
 use escapement_security::Permission;
 
 use super::AuditService;

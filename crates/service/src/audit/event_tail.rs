@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 
-use escapement_domain::record::Record;
+use escapement_domain::messages::record::Record;
 use parking_lot::Mutex;
 
 use crate::read_models::{EventPage, HistoryError};
@@ -80,10 +80,10 @@ impl EventTail {
 mod tests {
     use std::cell::Cell;
 
-    use escapement_domain::event::Event;
-    use escapement_domain::identifier::TenantId;
-    use escapement_domain::record::{Hash, RecordHeader};
-    use escapement_domain::timestamp::Timestamp;
+    use escapement_domain::base::identifier::TenantId;
+    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_domain::messages::event::Event;
+    use escapement_domain::messages::record::{Hash, RecordHeader};
 
     use super::*;
 

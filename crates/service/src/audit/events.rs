@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::task::state::Stream;
-use escapement_domain::timestamp::LogTime;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::LogTime;
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::state::Stream;
 use escapement_security::Permission;
 
 use super::AuditService;

@@ -1,9 +1,9 @@
 //! Validates legal holds.
 
-use escapement_documents::tasks::check_name;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::legal_hold::LegalHold;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::tenants::legal_hold::LegalHold;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
+use escapement_task_files::tasks::check_name;
 use utoipa::ToSchema;
 
 /// Maximum length of a reason, in bytes.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::legal_hold::{LegalHold, LegalHoldRequest};
-use escapement_domain::replica::legal_holds::PlacedHold;
-use escapement_domain::response::Rejection;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::tenants::legal_hold::{LegalHold, LegalHoldRequest};
+use escapement_domain::tenants::rules::legal_holds::PlacedHold;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 

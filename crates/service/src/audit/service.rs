@@ -12,11 +12,11 @@ use escapement_audit::KnownChain;
 use escapement_audit::backtest::SchedulingState;
 use escapement_audit::merkle::Tree;
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Hash};
-use escapement_domain::replica::CLUSTER_TENANT;
-use escapement_domain::shard::original_of;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::{ChainHead, Hash};
+use escapement_domain::state::CLUSTER_TENANT;
+use escapement_domain::tenants::shard::original_of;
 use escapement_security::Permission;
 
 use super::AuditService;

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use escapement_boxed::boxed;
-use escapement_domain::change::{ChangeEvent, Saved, Subject};
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::messages::event::Event;
+use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};
+use escapement_domain::tasks::sealed::Sealed;
 
 use super::AuditService;
 use super::service::may_audit;

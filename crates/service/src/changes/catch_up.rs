@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::change::Subject;
-use escapement_domain::command::{Idempotency, Request};
-use escapement_domain::identifier::TenantId;
-use escapement_domain::response::Rejection;
-use escapement_domain::start::{BackfillValues, StartRequest, StartSource};
-use escapement_domain::task::definition::Overlap;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::command::{Idempotency, Request};
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::starts::{BackfillValues, StartRequest, StartSource};
+use escapement_domain::tasks::change::Subject;
+use escapement_domain::tasks::definition::Overlap;
 
 use super::suppressed::Findings;
 use super::undo::refusal;

@@ -5,15 +5,15 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::alert::AlertEvent;
-use escapement_domain::change::{ChangeEvent, Saved, Subject};
-use escapement_domain::event::{Event, PlacementEvent};
-use escapement_domain::hook::HookEvent;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::notification::NotificationEvent;
-use escapement_domain::record::Record;
-use escapement_domain::security::SecurityEvent;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::{Event, PlacementEvent};
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::alert::AlertEvent;
+use escapement_domain::monitoring::notification::NotificationEvent;
+use escapement_domain::starts::hook::HookEvent;
+use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};
+use escapement_domain::tenants::security::SecurityEvent;
 use escapement_security::Permission;
 
 use super::ChangeService;

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::change::Subject;
-use escapement_domain::command::OccurrenceOverride as OccurrenceChange;
-use escapement_domain::counting::RunRole;
-use escapement_domain::event::{Event, PauseCause};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::state::Stream;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::command::OccurrenceOverride as OccurrenceChange;
+use escapement_domain::messages::event::{Event, PauseCause};
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::counting::RunRole;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::change::Subject;
+use escapement_domain::tasks::state::Stream;
 
 use super::{ChangeService, LoggedChange};
 use crate::audit::events::first_position;

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use escapement_documents::tasks::definition_json;
-use escapement_domain::change::{ChangeEvent, Saved, Subject};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::task::name::TaskName;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::Event;
+use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};
+use escapement_domain::tasks::name::TaskName;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_task_files::tasks::definition_json;
 
 use super::history::UNDO_PREFIX;
 use super::successors::Successors;

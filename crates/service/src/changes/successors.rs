@@ -4,13 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_documents::tasks::definition_json;
-use escapement_domain::change::{Saved, Subject};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::name::TaskName;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::tasks::change::{Saved, Subject};
+use escapement_domain::tasks::name::TaskName;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_task_files::tasks::definition_json;
 
 use super::LoggedChange;
 use super::sequel::STAND_INS_MAX;

@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::change::{Saved, Subject};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Status;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::change::{Saved, Subject};
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_security::{CustomRoles, Permission};
 use serde_json::Value;
 

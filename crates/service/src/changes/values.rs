@@ -1,11 +1,11 @@
 //! The values before and after a change, as a caller may see them.
 
-use escapement_documents::tasks::definition_json;
-use escapement_domain::change::{Saved, Subject};
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::change::{Saved, Subject};
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_security::Permission;
+use escapement_task_files::tasks::definition_json;
 use serde_json::{Value, json};
 
 use super::{ChangePart, ChangeService};

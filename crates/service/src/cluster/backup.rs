@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use escapement_audit::backup::{Contents, Events};
 use escapement_boxed::boxed;
-use escapement_domain::activity::ActivityKind;
+use escapement_domain::tenants::activity::ActivityKind;
 use escapement_security::Permission;
 
 use super::ClusterService;

@@ -2,12 +2,12 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::configuration::{NodeSettings, Settings};
-use escapement_domain::identifier::NodeId;
-use escapement_domain::replica::CLUSTER_TENANT;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::placement::configuration::{NodeSettings, Settings};
+use escapement_domain::state::CLUSTER_TENANT;
 use escapement_executor::ProcessRules;
 use escapement_security::{Permission, Principal};
 

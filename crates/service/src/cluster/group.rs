@@ -1,6 +1,6 @@
 //! The Raft group behind [`Cluster`].
 
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
 use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_raft::{Address, ChangeError, Group, Role};
 use futures::FutureExt as _;

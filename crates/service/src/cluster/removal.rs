@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::messages::command::Request;
+use escapement_domain::state::ClusterState;
 use escapement_security::Permission;
 
 use super::ClusterService;

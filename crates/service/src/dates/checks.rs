@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::TaskChangeRequest;
-use escapement_documents::tasks::date_errors;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::tasks::definition::Definition;
 use escapement_formats::json::ValidationError;
+use escapement_task_files::tasks::date_errors;
 
 use super::DateService;
 use crate::caller::Caller;

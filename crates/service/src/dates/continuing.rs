@@ -2,12 +2,12 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::by_date::{DateRequest, KEPT_DAYS, is_forgotten};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Day, Entry};
-use escapement_domain::start::StartSource;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::dependencies::by_date::{DateRequest, KEPT_DAYS, is_forgotten};
+use escapement_domain::monitoring::ledger::{Day, Entry};
+use escapement_domain::starts::StartSource;
+use escapement_domain::tasks::state::Task;
 
 use super::{DateService, invalid, reads_result};
 use crate::caller::Caller;

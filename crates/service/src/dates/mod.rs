@@ -7,12 +7,12 @@ mod recalling;
 mod reruns;
 mod values;
 
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Day;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::chains::tasks_document;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::workflow::{Axis, Plan};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::dependencies::rules::chains::tasks_document;
+use escapement_domain::monitoring::ledger::Day;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::workflows::{Axis, Plan};
 use escapement_formats::json::ValidationError;
 
 pub(crate) use self::checks::{PlannedTasks, planned_tasks};
@@ -41,7 +41,7 @@ fn reads_result(own: TaskId, definition: &Definition, task: TaskId) -> bool {
         .chain(definition.parameters.values().filter_map(|parameter| parameter.from.as_ref()))
         .chain(steps.iter().flat_map(|step| step.condition.keys()))
         .chain(axes.filter_map(|axis| if let Axis::From(pointer) = axis { Some(pointer) } else { None }));
-    let is_awaited = |step: &escapement_domain::workflow::Step| {
+    let is_awaited = |step: &escapement_domain::workflows::Step| {
         step.wait().and_then(|wait| wait.awaited_task(own)) == Some(task)
     };
 

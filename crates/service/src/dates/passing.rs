@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::by_date::{DateNeed, DateRequest, PassableDate};
-use escapement_domain::codec::Since;
-use escapement_domain::counting::Closure;
-use escapement_domain::execution::state::Status;
-use escapement_domain::ledger::Reader;
-use escapement_domain::limits::BACKFILL_INSTANTS_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::limits::BACKFILL_INSTANTS_MAX;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::dependencies::by_date::{DateNeed, DateRequest, PassableDate};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Status;
+use escapement_domain::monitoring::ledger::Reader;
+use escapement_domain::starts::counting::Closure;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::plan::Timetable;
+use escapement_domain::tasks::state::Task;
 
 use super::DateService;
 use crate::Service;

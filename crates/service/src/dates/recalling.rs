@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::by_date::{DateRequest, KEPT_DAYS, RECALLED_MAX};
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::ledger::Day;
-use escapement_domain::limits::COMMAND_BYTES_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::chains::StepOutcome;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::limits::COMMAND_BYTES_MAX;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::dependencies::by_date::{DateRequest, KEPT_DAYS, RECALLED_MAX};
+use escapement_domain::dependencies::rules::chains::StepOutcome;
+use escapement_domain::executions::state::Status;
+use escapement_domain::monitoring::ledger::Day;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_security::Principal;
 
 use super::DateService;

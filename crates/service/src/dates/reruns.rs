@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::by_date::{
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::dependencies::by_date::{
     DateRequest, KEPT_DAYS, RERUN_TASKS_MAX, Rerun, RerunEntry, RerunRejection, RerunStart, is_forgotten,
 };
-use escapement_domain::capability::Capability;
-use escapement_domain::counting::RunRole;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Day;
-use escapement_domain::response::Rejection;
-use escapement_domain::start::StartSource;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::state::{Phase, Task};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::monitoring::ledger::Day;
+use escapement_domain::starts::StartSource;
+use escapement_domain::starts::counting::RunRole;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::state::{Phase, Task};
 
 use super::{DateService, invalid, reads_result};
 use crate::caller::Caller;

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use escapement_domain::counting::Values;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::json::Json;
-use escapement_domain::ledger::EntryOutcome;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::parameter_kinds::keeping_execution;
-use escapement_domain::task::parameters::by_name;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::json::Json;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::monitoring::ledger::EntryOutcome;
+use escapement_domain::starts::counting::Values;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::parameter_kinds::keeping_execution;
+use escapement_domain::tasks::parameters::by_name;
+use escapement_domain::tasks::state::Task;
 
 use super::{DateService, invalid};
 use crate::caller::Caller;

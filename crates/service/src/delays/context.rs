@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use escapement_documents::tasks::{changed_fields, definition_json};
-use escapement_domain::change::{Saved, Subject};
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Status;
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::event::Event;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::change::{Saved, Subject};
 use escapement_security::Permission;
+use escapement_task_files::tasks::{changed_fields, definition_json};
 
 use super::tracer::Tracer;
 use super::{DELAY_MIN, Period};

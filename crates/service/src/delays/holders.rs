@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use escapement_actors::projection::Reason;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
 
 use super::phases::first_grant;
 use super::tracer::Tracer;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
-use escapement_domain::change::Subject;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::event::Event;
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::Event;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::change::Subject;
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 
 use super::queueing::EVENTS_PER_NOTE;
 use super::tracer::Tracer;

@@ -16,10 +16,10 @@ mod tracer;
 use std::collections::BTreeMap;
 
 use escapement_boxed::boxed;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::placement::ConcurrencyLimit;
 
 use self::tracer::Tracer;
 use crate::caller::Caller;

@@ -1,18 +1,18 @@
 //! The phases of one execution, from its events or, where those are not needed or not at hand, from its row.
 
-use escapement_domain::agent::instance::Acceptance;
-use escapement_domain::agent::{AgentEvent, agent_id};
-use escapement_domain::change::Subject;
-use escapement_domain::event::{Event, ReleaseCause, RequeueCause};
-use escapement_domain::execution::binding::StartOptions;
-use escapement_domain::execution::state::{Holder, Status};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::definition::Overlap;
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::inputs::StartOptions;
+use escapement_domain::executions::state::{Holder, Status};
+use escapement_domain::hosts::instance::Acceptance;
+use escapement_domain::hosts::{AgentEvent, agent_id};
+use escapement_domain::messages::event::{Event, ReleaseCause, RequeueCause};
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::change::Subject;
+use escapement_domain::tasks::definition::Overlap;
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_domain::tasks::state::Task;
 
 use super::DELAY_MIN;
 use super::tracer::Tracer;
@@ -354,7 +354,7 @@ impl Tracer<'_> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::codec::Since;
+    use escapement_domain::encoding::codec::Since;
 
     use super::*;
 

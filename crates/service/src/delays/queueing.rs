@@ -3,10 +3,10 @@
 use std::ops::ControlFlow;
 
 use escapement_actors::wheel::NOTE_RENEWAL;
-use escapement_domain::event::Event;
-use escapement_domain::replica::placement::{WaitNote, WaitsFor};
-use escapement_domain::task::rules::{Requirement, SchedulingRules};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::event::Event;
+use escapement_domain::placement::{WaitNote, WaitsFor};
+use escapement_domain::tasks::scheduling_rules::{Requirement, SchedulingRules};
 
 use super::Period;
 use super::tracer::Tracer;

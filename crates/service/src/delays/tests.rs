@@ -1,7 +1,7 @@
 //! Explanations for a task with too many events to read.
 
-use escapement_domain::command::Programs;
-use escapement_domain::task::state::PauseTerms;
+use escapement_domain::messages::command::Programs;
+use escapement_domain::tasks::state::PauseTerms;
 use escapement_formats::json;
 use escapement_security::Role;
 

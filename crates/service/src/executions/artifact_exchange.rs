@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, AttemptOrder};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::task::action::{Action, Completion};
-use escapement_domain::workflow::{Plan, When};
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::tasks::action::{Action, Completion};
+use escapement_domain::workflows::{Plan, When};
 use escapement_executor::{ArtifactExchange, InputArtifact, retry_input};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Span;
 use parking_lot::Mutex;
 
 use super::ExecutionService;

@@ -9,11 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
 use escapement_boxed::boxed;
-use escapement_domain::execution::artifact::Artifact;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, NodeId};
-use escapement_domain::record::Hash;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, NodeId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::artifact::Artifact;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::record::Hash;
 use escapement_executor::retry_input;
 use escapement_formats::json::shown;
 use futures::stream::{self, BoxStream};
@@ -331,7 +331,7 @@ async fn read_with_retries<F: Future<Output = Result<Vec<u8>, ArtifactReadError>
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::identifier::{TaskId, TenantId};
+    use escapement_domain::base::identifier::{TaskId, TenantId};
     use futures::future::{Ready, ready};
 
     use super::*;

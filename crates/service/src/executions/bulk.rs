@@ -1,19 +1,21 @@
-//! Starts, reads and stops [bulk operations](escapement_domain::bulk_operation). `bulk_batches` does their work.
+//! Starts, reads and stops [bulk operations](escapement_domain::executions::bulk_operation). `bulk_batches` does their work.
 
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 pub use escapement_audit::bulk_operation::filter_data;
 use escapement_boxed::boxed;
-use escapement_domain::bulk_operation::{BatchOutcome, BulkAction, BulkEvent, BulkOperation, BulkRequest};
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::grant::GROUP_SUBJECT;
-use escapement_domain::identifier::CommandId;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::{Accepted, Rejection};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::CommandId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::bulk_operation::{
+    BatchOutcome, BulkAction, BulkEvent, BulkOperation, BulkRequest,
+};
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::messages::response::{Accepted, Rejection};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::grant::GROUP_SUBJECT;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Role};
 

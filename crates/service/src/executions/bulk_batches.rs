@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::bulk_operation::{
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::limits::COMMAND_BYTES_MAX;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::bulk_operation::{
     BATCH_MAX, BulkAction, BulkOperation, BulkRequest, BulkStep, Refusal,
 };
-use escapement_domain::codec;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::limits::COMMAND_BYTES_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::Rejection;
-use escapement_domain::security::KeyLimits;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::security::KeyLimits;
 use escapement_security::{Keys, Permission, Principal};
 
 use super::ExecutionService;

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::approval::{CALL_TREE_ENTRIES_MAX, StepPath};
-use escapement_domain::capability::Capability;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::workflows::approval::{CALL_TREE_ENTRIES_MAX, StepPath};
 
 use super::ExecutionService;
 use crate::caller::Caller;

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::event::{GiveUpCause, SkipReason};
-use escapement_domain::execution::error_line::ErrorLine;
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::execution::progress;
-use escapement_domain::execution::state::{CancelCause, Occurrence, Status};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::template::first_line;
-use escapement_domain::workflow::Workspace;
-use escapement_domain::workflow::{Plan, item_label};
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::template::first_line;
+use escapement_domain::executions::error_line::ErrorLine;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::executions::progress;
+use escapement_domain::executions::state::{CancelCause, Occurrence, Status};
+use escapement_domain::messages::event::{GiveUpCause, SkipReason};
+use escapement_domain::workflows::Workspace;
+use escapement_domain::workflows::{Plan, item_label};
 use futures::{FutureExt as _, StreamExt as _};
 
 use super::ExecutionService;

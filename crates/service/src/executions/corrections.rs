@@ -5,21 +5,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_documents::tasks::given_values;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::json::Json;
-use escapement_domain::limits::{NAME_BYTES_MAX, PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX};
-use escapement_domain::response::Rejection;
-use escapement_domain::start::StartSource;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::parameter_kinds::{ParameterKind, keeping_execution};
-use escapement_domain::task::parameters::{Parameter, by_name};
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::json::Json;
+use escapement_domain::base::limits::{NAME_BYTES_MAX, PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::inputs::ExecutionInputs;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::starts::StartSource;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::parameter_kinds::{ParameterKind, keeping_execution};
+use escapement_domain::tasks::parameters::{Parameter, by_name};
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_executor::ParameterSchema;
 use escapement_formats::json::{self, Field, Fields, ValidationError, ValidationErrors, read, shown};
+use escapement_task_files::tasks::given_values;
 use utoipa::ToSchema;
 
 use super::ExecutionService;

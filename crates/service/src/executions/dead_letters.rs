@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::{ExecutionSelection, Idempotency, Request};
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::response::Accepted;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::command::{ExecutionSelection, Idempotency, Request};
+use escapement_domain::messages::response::Accepted;
 use escapement_security::Permission;
 use futures::{StreamExt as _, stream};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
 
 use super::ExecutionService;
 use crate::caller::Caller;

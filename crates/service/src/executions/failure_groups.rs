@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use escapement_actors::projection::CauseCount;
 use escapement_boxed::boxed;
-use escapement_domain::execution::cause::{Cause, pattern_of};
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::cause::{Cause, pattern_of};
+use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_security::Permission;
 
 use super::ExecutionService;

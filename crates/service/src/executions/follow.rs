@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
-use escapement_domain::shard::ShardRejection;
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_domain::executions::state::Status;
+use escapement_domain::tenants::shard::ShardRejection;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 

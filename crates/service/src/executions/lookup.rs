@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_security::Permission;
 
 use super::ExecutionService;

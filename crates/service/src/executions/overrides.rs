@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::start::{REASON_BYTES_MAX, StartRequest};
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::command::Request;
+use escapement_domain::starts::{REASON_BYTES_MAX, StartRequest};
 use escapement_formats::json::{read, request_body};
 use utoipa::ToSchema;
 

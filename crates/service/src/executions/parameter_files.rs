@@ -1,13 +1,13 @@
 //! Finds the files of an attempt's parameters: uploads, and the artifacts of its callers and predecessors.
 
-use escapement_domain::execution::artifact::Artifact;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::json::Json;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::parameter_kinds::{
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::json::Json;
+use escapement_domain::executions::artifact::Artifact;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::parameter_kinds::{
     FILES_DIRECTORY, ParameterKind, Upload, artifact_source, keeping_execution, passed_artifact,
 };
-use escapement_domain::task::parameters::{Parameter, by_name, values};
+use escapement_domain::tasks::parameters::{Parameter, by_name, values};
 use escapement_executor::InputArtifact;
 use escapement_formats::json::shown;
 use futures::{StreamExt as _, TryStreamExt as _};

@@ -1,6 +1,6 @@
 //! Serves the body of a ping, which is stored as its execution's result, as the output of the attempt.
 
-use escapement_domain::monitor::WORKER;
+use escapement_domain::monitoring::monitor::WORKER;
 
 use crate::read_models::{
     AttemptRow, AttemptWorker, ExecutionRow, LineStream, OutputCursor, OutputLine, OutputPage,

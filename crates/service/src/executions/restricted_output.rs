@@ -3,11 +3,11 @@
 //! The decision is made when the output is read, from the definition that the execution ran, so it also
 //! covers output that earlier releases stored.
 
-use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Requirement;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::Step;
+use escapement_domain::tasks::action::{Action, Operation};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::scheduling_rules::Requirement;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::Step;
 use escapement_security::Permission;
 use serde_json::Value;
 

@@ -1,13 +1,13 @@
 //! Refuses a retry that would repeat an occurrence with a closure, use another user's secret, or work for another business date.
 
-use escapement_domain::capability::Capability;
-use escapement_domain::command::Reopening;
-use escapement_domain::counting::{Closure, RunRole};
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::parameter_kinds::ciphertext;
-use escapement_domain::task::parameters::by_name;
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::messages::command::Reopening;
+use escapement_domain::starts::counting::{Closure, RunRole};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::parameter_kinds::ciphertext;
+use escapement_domain::tasks::parameters::by_name;
+use escapement_domain::tasks::sealed::Sealed;
 
 use super::ExecutionService;
 use crate::caller::Caller;

@@ -7,10 +7,10 @@ use std::num::NonZeroU64;
 
 use escapement_actors::projection::{Match, Matches, SearchStep};
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::Status;
 use escapement_security::Permission;
 
 use super::ExecutionService;

@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::agent::AgentRequest;
-use escapement_domain::agent::instance::InstanceRequest;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Reopening, Request};
-use escapement_domain::event::SkipReason;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::response::Rejection;
-use escapement_domain::start::StartSource;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Status;
+use escapement_domain::hosts::AgentRequest;
+use escapement_domain::hosts::instance::InstanceRequest;
+use escapement_domain::messages::command::{Reopening, Request};
+use escapement_domain::messages::event::SkipReason;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::starts::StartSource;
 use escapement_security::Permission;
 
 use super::ExecutionService;

@@ -8,17 +8,19 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::hook::{Hook, HookRejection, HookRequest, PAYLOAD_BYTES_MAX, Receipt, Verification};
-use escapement_domain::identifier::{CommandId, TenantId};
-use escapement_domain::json::Json;
-use escapement_domain::limits::EVENT_PAYLOAD_BYTES_MAX;
-use escapement_domain::record::Hash;
-use escapement_domain::replica::hooks::StoredHook;
-use escapement_domain::response::Rejection;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::state::Phase;
+use escapement_domain::base::identifier::{CommandId, TenantId};
+use escapement_domain::base::json::Json;
+use escapement_domain::base::limits::EVENT_PAYLOAD_BYTES_MAX;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::starts::hook::{
+    Hook, HookRejection, HookRequest, PAYLOAD_BYTES_MAX, Receipt, Verification,
+};
+use escapement_domain::starts::rules::hooks::StoredHook;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::state::Phase;
 use escapement_formats::json::{JsonError, ValidationError};
 use escapement_security::Principal;
 use escapement_security::webhook::{WebhookError, WebhookRequest};

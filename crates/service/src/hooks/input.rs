@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use escapement_documents::tasks::check_name;
-use escapement_domain::braces;
-use escapement_domain::hook::Verification;
-use escapement_domain::limits::{EVENT_NAME_BYTES_MAX, POINTER_BYTES_MAX};
-use escapement_domain::words::Words as _;
+use escapement_domain::base::braces;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::limits::{EVENT_NAME_BYTES_MAX, POINTER_BYTES_MAX};
+use escapement_domain::starts::hook::Verification;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::secrets_named;
 use escapement_security::webhook::check_secret;
+use escapement_task_files::tasks::check_name;
 use utoipa::ToSchema;
 
 /// Stands for the stored secret, in responses and requests.
@@ -56,7 +56,7 @@ request_body! {
 impl HookDefinition {
     /// The value of `verify`; `None` if that is not valid.
     pub(super) fn verification(&self) -> Option<Verification> {
-        Verification::WORDS.iter().find(|(word, _)| *word == self.verify).map(|(_, value)| *value)
+        Verification::NAMES.iter().find(|(word, _)| *word == self.verify).map(|(_, value)| *value)
     }
 
     /// The secret, unless the stored one is to be kept.
@@ -116,7 +116,7 @@ pub fn may_publish(pattern: &str, event: &str) -> bool {
 
 fn sender(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let pointer = field.line(POINTER_BYTES_MAX, errors)?;
-    if escapement_domain::json::steps(&pointer).is_none() {
+    if escapement_domain::base::json::steps(&pointer).is_none() {
         errors.add(&field.pointer, "expected a JSON Pointer into the body, such as `/sender/login`");
     }
     Some(pointer)

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::collecting::CollectTree as _;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::json::{Json, steps};
 use escapement_domain::expression::Expression;
-use escapement_domain::json::{Json, steps};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::workflow::Axis;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::trigger::Trigger;
+use escapement_domain::workflows::Axis;
 use escapement_formats::json::escaped;
 
 /// The pointers into the payload that a task's filter compares.
@@ -99,10 +99,10 @@ fn select(value: &Json, paths: &[&[String]]) -> Json {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::codec::Since;
-    use escapement_domain::task::action::Action;
-    use escapement_domain::task::parameters::Parameter;
-    use escapement_domain::workflow::{Approval, Step, StepWork};
+    use escapement_domain::encoding::codec::Since;
+    use escapement_domain::tasks::action::Action;
+    use escapement_domain::tasks::parameters::Parameter;
+    use escapement_domain::workflows::{Approval, Step, StepWork};
 
     use super::*;
 

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::hook::{Hook, Verification};
-use escapement_domain::json::Json;
-use escapement_domain::record::Hash;
+use escapement_domain::base::json::Json;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::starts::hook::{Hook, Verification};
 use escapement_formats::json;
 use escapement_formats::text::trim_bom;
 use escapement_security::webhook::WebhookRequest;
@@ -158,7 +158,7 @@ fn body_of(request: WebhookRequest<'_>) -> Result<Json, DeliveryError> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::codec::Since;
+    use escapement_domain::encoding::codec::Since;
 
     use super::*;
 

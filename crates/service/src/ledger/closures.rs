@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::counting::{Closure, RunDates, RunKind};
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Counts, Day, Entry, Verdict};
-use escapement_domain::response::Rejection;
-use escapement_domain::task::plan::{Timetable, may_still_fire};
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::monitoring::ledger::{Counts, Day, Entry, Verdict};
+use escapement_domain::starts::counting::{Closure, RunDates, RunKind};
+use escapement_domain::tasks::plan::{Timetable, may_still_fire};
+use escapement_domain::tasks::state::Task;
 
 use super::LedgerService;
 use crate::error::ServiceError;
@@ -115,7 +115,7 @@ impl LedgerService<'_> {
     }
 
     fn work_under_way(self, task: &Task) -> BTreeMap<Timestamp, Closure> {
-        let current = |replica: &escapement_domain::replica::ClusterState| {
+        let current = |replica: &escapement_domain::state::ClusterState| {
             Some(replica.work_under_way(replica.task(task.tenant, task.id)?))
         };
         self.deps.machine.read(current).into_iter().flatten().collect_tree()

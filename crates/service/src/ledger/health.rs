@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{LeftOut, Place, Standing};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::monitoring::ledger::{LeftOut, Place, Standing};
 use escapement_security::Permission;
 
 use super::LedgerService;

@@ -1,4 +1,4 @@
-//! The [ledger](escapement_domain::ledger) as a caller may see it, and resolving its occurrences.
+//! The [ledger](escapement_domain::monitoring::ledger) as a caller may see it, and resolving its occurrences.
 
 pub(crate) mod closures;
 mod health;
@@ -9,10 +9,10 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::ledger::{Counts, Day, Entry, Reader, TaskDays, Verdict};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::monitoring::ledger::{Counts, Day, Entry, Reader, TaskDays, Verdict};
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 

@@ -2,15 +2,15 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::by_date::DateRequest;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Entry, REASON_BYTES_MAX, Resolution, Verdict};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::state::LastExecution;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::dependencies::by_date::DateRequest;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::monitoring::ledger::{Entry, REASON_BYTES_MAX, Resolution, Verdict};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::LastExecution;
 
 use super::closures::until_unclaimed;
 use super::{LedgerService, invalid};

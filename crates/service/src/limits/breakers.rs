@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::placement::{Breaker, BreakerState};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::command::Request;
+use escapement_domain::placement::{Breaker, BreakerState};
+use escapement_domain::state::ClusterState;
 use escapement_security::Permission;
 
 use super::LimitService;

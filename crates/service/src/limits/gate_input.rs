@@ -5,16 +5,16 @@
 
 use std::sync::Arc;
 
-use escapement_documents::tasks::{
-    PROGRAMS_ALLOWED, WORKER_NAMES_ALLOWED, check_name, is_program, is_worker_name, read_rate, url_error,
-};
-use escapement_domain::limits::{CAPACITY_MAX, LABEL_BYTES_MAX, PRIORITY_MAX, WORKER_NAME_BYTES_MAX};
-use escapement_domain::rate::Rate;
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::claims;
+use escapement_domain::base::limits::{CAPACITY_MAX, LABEL_BYTES_MAX, PRIORITY_MAX, WORKER_NAME_BYTES_MAX};
+use escapement_domain::base::rate::Rate;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::claims;
 use escapement_formats::json::{
     Field, Fields, Node, ValidationError, ValidationErrors, read, read_object, request_body, shown,
     string_enum, suggestion,
+};
+use escapement_task_files::tasks::{
+    PROGRAMS_ALLOWED, WORKER_NAMES_ALLOWED, check_name, is_program, is_worker_name, read_rate, url_error,
 };
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::rate::Rate;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::placement::{ConcurrencyLimit, LimitState};
-use escapement_domain::response::{Accepted, Rejection};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::rate::Rate;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::{Accepted, Rejection};
+use escapement_domain::placement::{ConcurrencyLimit, LimitState};
+use escapement_domain::state::ClusterState;
 use escapement_security::Permission;
 
 use super::LimitService;

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::memory_size;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Client, Request};
-use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::memory::{MemoryLimits, MemoryRequest, MemorySettings, MemoryUsage};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::Rejection;
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::{Client, Request};
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::memory::{MemoryLimits, MemoryRequest, MemorySettings, MemoryUsage};
 use escapement_formats::json::{Field, Node, ValidationError, read, request_body};
 use escapement_security::Permission;
+use escapement_task_files::tasks::memory_size;
 use utoipa::ToSchema;
 
 use super::LimitService;
@@ -71,7 +71,7 @@ fn view(replica: &ClusterState, caller: &Caller) -> MemoryView {
             accounts.push((tenant.name.clone(), replica.memory_usage(Some(number))));
         }
     }
-    accounts.retain(|(name, _)| escapement_domain::shard::original_of(name).is_none());
+    accounts.retain(|(name, _)| escapement_domain::tenants::shard::original_of(name).is_none());
     accounts.sort_unstable_by_key(|(_, usage)| Reverse(usage.total()));
     accounts.truncate(ACCOUNTS_LISTED_MAX);
 

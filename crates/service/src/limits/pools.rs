@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::limits::{CAPACITY_MAX, NAME_BYTES_MAX, POOL_MEMBERS_MAX};
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::run_values::member_variable;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::limits::{CAPACITY_MAX, NAME_BYTES_MAX, POOL_MEMBERS_MAX};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::starts::run_values::member_variable;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, read_object, shown};
 use escapement_security::Permission;
 

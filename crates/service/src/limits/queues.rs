@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::command::Request;
-use escapement_domain::execution::state::Holder;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::monitor::QUEUE as PING_QUEUE;
-use escapement_domain::replica::queue_counts::{QueueMetrics, Traffic};
-use escapement_domain::response::Rejection;
-use escapement_domain::task::rules::Requirement;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Holder;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::monitoring::monitor::QUEUE as PING_QUEUE;
+use escapement_domain::placement::rules::queue_counts::{QueueMetrics, Traffic};
+use escapement_domain::tasks::scheduling_rules::Requirement;
 use escapement_security::Permission;
 
 use super::LimitService;

@@ -1,10 +1,10 @@
 //! Validates quotas.
 
-use escapement_documents::tasks::storage_size;
-use escapement_domain::quota::Quota;
-use escapement_domain::replica::CLUSTER_TENANT;
+use escapement_domain::state::CLUSTER_TENANT;
+use escapement_domain::tenants::quota::Quota;
 use escapement_formats::json::{Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::SUBJECT_BYTES_MAX;
+use escapement_task_files::tasks::storage_size;
 use utoipa::ToSchema;
 
 request_body! {

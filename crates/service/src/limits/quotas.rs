@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::hook::HookRequest;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::quota::{Quota, QuotaRequest};
-use escapement_domain::replica::CLUSTER_TENANT;
-use escapement_domain::shard::original_of;
-use escapement_domain::timer::TimerRequest;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::starts::hook::HookRequest;
+use escapement_domain::state::CLUSTER_TENANT;
+use escapement_domain::tenants::quota::{Quota, QuotaRequest};
+use escapement_domain::tenants::shard::original_of;
+use escapement_domain::timers::TimerRequest;
 use escapement_security::Permission;
 
 use super::LimitService;

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::task::parameter_kinds::Upload;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::tasks::parameter_kinds::Upload;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::{KeyDigest, MonitorRequest};
-use escapement_domain::record::Hash;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::rules::Requirement;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::monitoring::monitor::{KeyDigest, MonitorRequest};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::scheduling_rules::Requirement;
 use escapement_security::{Permission, code_of, is_code_of};
 
 use super::MonitorService;

@@ -1,8 +1,8 @@
 //! Lists monitors by urgency, with a bounded scan.
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::MonitorState;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::monitoring::monitor::MonitorState;
 use escapement_security::Permission;
 
 use super::{MonitorService, MonitorView};

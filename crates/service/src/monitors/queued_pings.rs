@@ -6,17 +6,17 @@
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::{AttemptOutcome, ExecutionClaim, OccurrenceOverride, Request};
-use escapement_domain::execution::state::{Holder, Stage};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::monitor::WORKER;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::{Accepted, Rejection};
-use escapement_domain::task::rules::Requirement;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::{Holder, Stage};
+use escapement_domain::messages::command::{AttemptOutcome, ExecutionClaim, OccurrenceOverride, Request};
+use escapement_domain::messages::response::{Accepted, Rejection};
+use escapement_domain::monitoring::monitor::WORKER;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::scheduling_rules::Requirement;
+use escapement_domain::tasks::state::Task;
 use escapement_security::Permission;
 
 use super::MonitorService;

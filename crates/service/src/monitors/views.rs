@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::{Monitor, MonitorState, grace_of};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::coming::Fires;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::monitoring::monitor::{Monitor, MonitorState, grace_of};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::coming::Fires;
+use escapement_domain::tasks::state::Task;
 use escapement_security::Permission;
 
 use super::MonitorService;

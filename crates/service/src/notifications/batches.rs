@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono_tz::Tz;
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::Detail;
-use escapement_domain::limits::PROBLEMS_MAX;
-use escapement_domain::notification::{Delivery, FailureStreak, NotificationRequest, Settlement};
-use escapement_domain::record::Record;
-use escapement_domain::replica::notifications::StoredNotification;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::PROBLEMS_MAX;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::incident::Detail;
+use escapement_domain::monitoring::notification::{Delivery, FailureStreak, NotificationRequest, Settlement};
+use escapement_domain::monitoring::rules::notifications::StoredNotification;
 
 use super::composition::{SUBJECTS_WITH_OUTPUT, message_id};
 use super::service::{notifier, read_rule};

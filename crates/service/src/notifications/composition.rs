@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::incident::{
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::limits::SIGNAL_REASON_BYTES_MAX;
+use escapement_domain::base::template::first_line;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::monitoring::incident::{
     self, ChangedIncident, Detail, Envelope, IncidentKind, MessageEntry, Tracker,
 };
-use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
-use escapement_domain::template::first_line;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::words::Words as _;
 
 use super::destinations::describe;
 use super::reasons::with_rounded_durations;

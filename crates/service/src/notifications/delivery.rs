@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::incident::{IncidentRequest, Log, MessageOutcome};
-use escapement_domain::limits::SIGNAL_REASON_BYTES_MAX;
-use escapement_domain::planted::Bug;
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::limits::SIGNAL_REASON_BYTES_MAX;
+use escapement_domain::base::planted::Bug;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::monitoring::incident::{IncidentRequest, Log, MessageOutcome};
+use escapement_domain::state::ClusterState;
 use futures::future::join;
 
 use super::destinations::policy;

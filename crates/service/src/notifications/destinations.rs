@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::incident::{Destination, Policy};
+use escapement_domain::monitoring::incident::{Destination, Policy};
 use sha2::{Digest as _, Sha256};
 
 use super::{Channel, Routing, Rule};

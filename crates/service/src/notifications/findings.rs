@@ -8,15 +8,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::alert::AlertEvent;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::incident::Detail;
-use escapement_domain::limits::PROBLEMS_MAX;
-use escapement_domain::notification::FailureStreak;
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::limits::PROBLEMS_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::alert::AlertEvent;
+use escapement_domain::monitoring::incident::Detail;
+use escapement_domain::monitoring::notification::FailureStreak;
 
 use super::reasons::reason;
 use super::rule::{LATE, RECOVERED, Rule};

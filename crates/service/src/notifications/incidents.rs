@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::incident::{
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::monitoring::incident::{
     Incident, IncidentKind, IncidentRequest, MessageEntry, Outbox, Selection, Subject, Tracker,
 };
-use escapement_domain::notification::{FailureStreak, NotificationRequest};
-use escapement_domain::response::Rejection;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::monitoring::notification::{FailureStreak, NotificationRequest};
 use escapement_security::Permission;
 use futures::{StreamExt as _, stream};
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use escapement_documents::tasks::{PROGRAMS_ALLOWED, calendars, check_name, is_program, labels, url_error};
-use escapement_domain::limits::{NAME_BYTES_MAX, SPAN_MAX};
-use escapement_domain::task::definition::WorkKind;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::limits::{NAME_BYTES_MAX, SPAN_MAX};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::definition::WorkKind;
 use escapement_formats::json::{Field, Fields, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::secrets_named;
+use escapement_task_files::tasks::{PROGRAMS_ALLOWED, calendars, check_name, is_program, labels, url_error};
 use utoipa::ToSchema;
 
 use super::rule::APPROVAL_REQUESTED;

@@ -1,7 +1,7 @@
 //! Notifications: which events are reported, with which text, and through which channel.
 //!
 //! A [`Rule`] selects events from a tenant's log and entries of its [list of problems](crate::problems), which move the notification's
-//! [incidents](escapement_domain::incident). A [`Message`] renders the changes in an outbox, and a [`Channel`]
+//! [incidents](escapement_domain::monitoring::incident). A [`Message`] renders the changes in an outbox, and a [`Channel`]
 //! delivers it to people or programs. Invariants: user text is never interpreted as markup; a message keeps its id
 //! across retries. Does not contain: the rules of incidents and outboxes, which are in the domain.
 

@@ -3,9 +3,9 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::incident::{IncidentRequest, Log, NodeWatch, Signal};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::monitoring::incident::{IncidentRequest, Log, NodeWatch, Signal};
 
 use super::NotificationService;
 use super::rule::RECOVERED;

@@ -7,14 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::incident::{Detail, IncidentKind, IncidentRequest, Log, Signal, Subject, Tracker};
-use escapement_domain::limits::SIGNALS_PER_COMMAND_MAX;
-use escapement_domain::record::Record;
-use escapement_domain::replica::CLUSTER_TENANT;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::limits::SIGNALS_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::incident::{
+    Detail, IncidentKind, IncidentRequest, Log, Signal, Subject, Tracker,
+};
+use escapement_domain::state::CLUSTER_TENANT;
 
 use super::listing::Listing;
 use super::service::{notifier, read_rule};

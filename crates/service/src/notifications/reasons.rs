@@ -1,16 +1,16 @@
 //! The reason that a message gives for an event.
 
-use escapement_domain::activity::{Activity, ActivityKind};
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::instance::InstanceFact;
-use escapement_domain::alert::AlertEvent;
-use escapement_domain::event::{CorrectionEvent, Event, PlacementEvent, RequeueCause, ShardCheck};
-use escapement_domain::lease::LeaseEvent;
-use escapement_domain::memory::MemoryEvent;
-use escapement_domain::record::Record;
-use escapement_domain::security::SecurityEvent;
-use escapement_domain::start::StartEvent;
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::instance::InstanceFact;
+use escapement_domain::messages::event::{CorrectionEvent, Event, PlacementEvent, RequeueCause, ShardCheck};
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::alert::AlertEvent;
+use escapement_domain::placement::lease::LeaseEvent;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tenants::activity::{Activity, ActivityKind};
+use escapement_domain::tenants::memory::MemoryEvent;
+use escapement_domain::tenants::security::SecurityEvent;
+use escapement_domain::workflows::WorkflowEvent;
 
 /// Why an event happened; empty if it does not say.
 pub(super) fn reason(record: &Record) -> String {

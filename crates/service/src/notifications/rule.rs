@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::task::definition::WorkKind;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::tasks::definition::WorkKind;
+use escapement_domain::tasks::state::Task;
 use serde::{Deserialize, Serialize};
 
 /// A failing task recovered: its next execution succeeded.
@@ -250,22 +250,22 @@ mod tests {
     #[test]
     fn every_notifiable_event_exists_in_the_log() {
         let sources = [
-            include_str!("../../../../actors/domain/src/event/subject.rs"),
-            include_str!("../../../../actors/domain/src/event/placing.rs"),
-            include_str!("../../../../actors/domain/src/event/chaining.rs"),
-            include_str!("../../../../actors/domain/src/event/correcting.rs"),
-            include_str!("../../../../actors/domain/src/security.rs"),
-            include_str!("../../../../actors/domain/src/legal_hold.rs"),
-            include_str!("../../../../actors/domain/src/lease.rs"),
-            include_str!("../../../../actors/domain/src/alert.rs"),
-            include_str!("../../../../actors/domain/src/memory.rs"),
-            include_str!("../../../../actors/domain/src/start/messages.rs"),
-            include_str!("../../../../actors/domain/src/activity.rs"),
-            include_str!("../../../../actors/domain/src/deadline.rs"),
-            include_str!("../../../../actors/domain/src/incident/event.rs"),
-            include_str!("../../../../actors/domain/src/workflow/messages.rs"),
-            include_str!("../../../../actors/domain/src/agent/messages.rs"),
-            include_str!("../../../../actors/domain/src/agent/instance.rs"),
+            include_str!("../../../../actors/domain/src/messages/event/subject.rs"),
+            include_str!("../../../../actors/domain/src/messages/event/placing.rs"),
+            include_str!("../../../../actors/domain/src/messages/event/chaining.rs"),
+            include_str!("../../../../actors/domain/src/messages/event/correcting.rs"),
+            include_str!("../../../../actors/domain/src/tenants/security.rs"),
+            include_str!("../../../../actors/domain/src/tenants/legal_hold.rs"),
+            include_str!("../../../../actors/domain/src/placement/lease.rs"),
+            include_str!("../../../../actors/domain/src/monitoring/alert.rs"),
+            include_str!("../../../../actors/domain/src/tenants/memory.rs"),
+            include_str!("../../../../actors/domain/src/starts/messages.rs"),
+            include_str!("../../../../actors/domain/src/tenants/activity.rs"),
+            include_str!("../../../../actors/domain/src/monitoring/deadline.rs"),
+            include_str!("../../../../actors/domain/src/monitoring/incident/event.rs"),
+            include_str!("../../../../actors/domain/src/workflows/messages.rs"),
+            include_str!("../../../../actors/domain/src/hosts/messages.rs"),
+            include_str!("../../../../actors/domain/src/hosts/instance.rs"),
         ]
         .concat();
         let is_derived = |event: &&str| [RECOVERED, LATE].contains(event) || LISTED_EVENTS.contains(event);

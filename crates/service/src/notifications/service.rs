@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::{IncidentKind, Log};
-use escapement_domain::notification::{Delivery, FailureStreak, NotificationRequest};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::notifications::StoredNotification;
-use escapement_domain::response::{Accepted, Rejection};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::{Accepted, Rejection};
+use escapement_domain::monitoring::incident::{IncidentKind, Log};
+use escapement_domain::monitoring::notification::{Delivery, FailureStreak, NotificationRequest};
+use escapement_domain::monitoring::rules::notifications::StoredNotification;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Principal, Role};
 

@@ -12,21 +12,25 @@ mod verdicts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::agent::agent_id;
-use escapement_domain::alert::AlertEvent;
-use escapement_domain::codec::Since;
-use escapement_domain::event::{CorrectionEvent, Event, PauseCause, PlacementEvent, ShardCheck, SkipReason};
-use escapement_domain::execution::cause::headline;
-use escapement_domain::execution::state::{CancelCause, Occurrence};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::{Detail, Incident, IncidentEvent, IncidentKind, Signal, Subject, Tracker};
-use escapement_domain::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
-use escapement_domain::memory::MemoryEvent;
-use escapement_domain::notification::NotificationEvent;
-use escapement_domain::record::Record;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::cause::headline;
+use escapement_domain::executions::state::{CancelCause, Occurrence};
+use escapement_domain::hosts::agent_id;
+use escapement_domain::messages::event::{
+    CorrectionEvent, Event, PauseCause, PlacementEvent, ShardCheck, SkipReason,
+};
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::alert::AlertEvent;
+use escapement_domain::monitoring::incident::{
+    Detail, Incident, IncidentEvent, IncidentKind, Signal, Subject, Tracker,
+};
+use escapement_domain::monitoring::notification::NotificationEvent;
 use escapement_domain::schedule::jitter_of;
-use escapement_domain::security::{API_KEY_SUBJECT, SecurityEvent};
-use escapement_domain::timestamp::Span;
+use escapement_domain::tenants::memory::MemoryEvent;
+use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityEvent};
 
 pub(super) use self::listed::RecentEvents;
 use super::destinations::{channel_type, describe};

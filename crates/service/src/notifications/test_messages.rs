@@ -2,7 +2,7 @@
 
 use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
-use escapement_domain::incident::{Destination, IncidentRequest, MessageOutcome};
+use escapement_domain::monitoring::incident::{Destination, IncidentRequest, MessageOutcome};
 use escapement_security::Permission;
 
 use super::message::TEST_TITLE;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use escapement_domain::replica::notifications::StoredNotification;
+use escapement_domain::monitoring::rules::notifications::StoredNotification;
 
 use super::service::place;
 use super::{NotificationService, Routing};

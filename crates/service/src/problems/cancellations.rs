@@ -1,8 +1,8 @@
 //! Whether the system, and no person or policy, has cancelled or skipped a run.
 
 use escapement_actors::projection::Reason;
-use escapement_domain::execution::state::CancelCause;
-use escapement_domain::ledger::Cause;
+use escapement_domain::executions::state::CancelCause;
+use escapement_domain::monitoring::ledger::Cause;
 
 use super::ProblemService;
 use crate::read_models::ExecutionRow;

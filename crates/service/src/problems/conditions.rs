@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::incident::{IncidentKind, Subject};
-use escapement_domain::replica::ClusterState;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::monitoring::incident::{IncidentKind, Subject};
+use escapement_domain::state::ClusterState;
 use escapement_security::Permission;
 
 use super::suspended_keys::suspended_keys;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::ledger::{Entry, Verdict};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::monitoring::ledger::{Entry, Verdict};
 
 use super::{Problem, ProblemKind, ProblemService};
 use crate::caller::Consistency;
@@ -76,8 +76,8 @@ impl<'a> ProblemService<'a> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::identifier::TaskId;
-    use escapement_domain::timestamp::Timestamp;
+    use escapement_domain::base::identifier::TaskId;
+    use escapement_domain::base::timestamp::Timestamp;
 
     use super::*;
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::agent::{Agent, is_node_host, node_host};
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::incident::{IncidentKind, NODE_OFFLINE_AFTER, Subject};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::{Agent, is_node_host, node_host};
+use escapement_domain::monitoring::incident::{IncidentKind, NODE_OFFLINE_AFTER, Subject};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::Task;
 use escapement_security::Permission;
 
 use super::conditions::{sees_task, sees_tenant};

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::agent::HostSelector;
-use escapement_domain::ledger::{LeftOut, Place};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::state::Task;
-use escapement_domain::workflow::Plan;
+use escapement_domain::hosts::HostSelector;
+use escapement_domain::monitoring::ledger::{LeftOut, Place};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::Task;
+use escapement_domain::workflows::Plan;
 
 use super::{NAMES_SHOWN_MAX, Problem, ProblemKind, Remedy};
 use crate::caller::Caller;

@@ -23,10 +23,10 @@ mod waits;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::ledger::Entry;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::ledger::Entry;
 use escapement_formats::shell;
 
 use self::conditions::AlertText;

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::incident::Subject;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::monitoring::incident::Subject;
+use escapement_domain::state::ClusterState;
 use parking_lot::Mutex;
 
 use super::ProblemService;

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::ledger::Entry;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::state::Status;
+use escapement_domain::monitoring::ledger::Entry;
 
 use super::{ProblemService, Problems};
 use crate::caller::{Caller, Consistency};

@@ -2,8 +2,8 @@
 //!
 //! Invariant: no command runs a task before its predecessor, unless an operator has given that predecessor up.
 
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Entry, EntryOutcome, Verdict};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::monitoring::ledger::{Entry, EntryOutcome, Verdict};
 
 use super::{ProblemService, Remedy};
 use crate::caller::Caller;

@@ -1,10 +1,10 @@
 //! API keys that do not work until somebody decides about them.
 
-use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::security::StoredApiKey;
-use escapement_domain::security::Suspension;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::rules::security::StoredApiKey;
+use escapement_domain::tenants::security::Suspension;
 
 use super::{Problem, ProblemKind, Remedy};
 

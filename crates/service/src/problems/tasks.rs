@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::event::PauseCause;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::ledger::{Cause, Entry, EntryOutcome, PROBLEM_LISTED_FOR, Standing, Verdict};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::state::{LastExecution, Phase, Task};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::messages::event::PauseCause;
+use escapement_domain::monitoring::ledger::{
+    Cause, Entry, EntryOutcome, PROBLEM_LISTED_FOR, Standing, Verdict,
+};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::{LastExecution, Phase, Task};
 
 use super::cancellations::system_cause;
 use super::hosts::hosts_of_task;

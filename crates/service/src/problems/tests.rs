@@ -7,13 +7,15 @@ mod waits;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
-use escapement_domain::agent::{AgentEnd, AgentReport, AgentRequest, AttemptUpdate, JoinToken};
-use escapement_domain::codec::Since;
-use escapement_domain::command::{AttemptOutcome, AttemptResult, Programs, Request, WorkerCapabilities};
-use escapement_domain::grant::Grant;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::record::Hash;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::{AgentEnd, AgentReport, AgentRequest, AttemptUpdate, JoinToken};
+use escapement_domain::messages::command::{
+    AttemptOutcome, AttemptResult, Programs, Request, WorkerCapabilities,
+};
+use escapement_domain::messages::record::Hash;
+use escapement_domain::tenants::grant::Grant;
 use escapement_formats::json;
 use escapement_security::grants::GrantedRole;
 use escapement_security::{CustomRoles, Role};

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::execution::state::{Execution, Stage};
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::ledger::{START_GRACE, Standing};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::chains::WorkflowRun;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::dependencies::rules::chains::WorkflowRun;
+use escapement_domain::executions::state::{Execution, Stage};
+use escapement_domain::monitoring::ledger::{START_GRACE, Standing};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::Task;
 
 use super::conditions::sees_task;
 use super::{NAMES_SHOWN_MAX, Problem, ProblemKind, ProblemService, Problems, Remedy};

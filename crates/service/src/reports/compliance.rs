@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_audit::fires::{Fire, Range, Totals};
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Record, link};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::{ChainHead, Record, link};
 use escapement_security::Permission;
 
 use super::ReportService;

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::task::state::Task;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::tasks::state::Task;
 
 use super::ReportService;
 use super::statistics::{Statistics, StatisticsQuery, Tally};

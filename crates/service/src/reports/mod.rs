@@ -16,9 +16,9 @@ pub mod verdicts;
 
 use escapement_audit::fires::Range;
 use escapement_boxed::boxed;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::ledger::{Counts, Verdict};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::monitoring::ledger::{Counts, Verdict};
 pub use table::table;
 
 use self::compliance::Compliance;

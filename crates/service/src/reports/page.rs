@@ -1,8 +1,8 @@
 //! A report as a standalone HTML page, for archiving, sending and printing.
 
 use askama::Template;
-use escapement_domain::ledger::Counts;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::monitoring::ledger::Counts;
 
 use super::statistics::ExecutionAggregates;
 use super::verdicts::summary;

@@ -8,9 +8,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_security::Permission;
 
 use super::ReportService;
@@ -362,7 +362,7 @@ impl<'a> ReportService<'a> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::command::Programs;
+    use escapement_domain::messages::command::Programs;
     use escapement_formats::json;
     use escapement_security::Role;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::executions::state::Status;
 
 use super::ReportService;
 use super::statistics::Statistics;

@@ -1,8 +1,8 @@
 //! A report as CSV, with one line per task.
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Verdict;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::monitoring::ledger::Verdict;
 use escapement_formats::csv::{lines, optional_cell};
 
 use super::statistics::{ExecutionAggregates, Statistics};

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use escapement_audit::fires::Range;
-use escapement_domain::command::Programs;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::security::KeyLimits;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::command::Programs;
+use escapement_domain::tenants::security::KeyLimits;
 use escapement_formats::json;
 use escapement_security::Role;
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::{Counts, Day, Verdict};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::monitoring::ledger::{Counts, Day, Verdict};
 
 use super::ReportService;
 use super::statistics::{ExecutionAggregates, Statistics};

@@ -2,22 +2,22 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::given_values;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::counting::{Closure, RunKind, Values, overrides};
-use escapement_domain::identifier::{CommandId, TaskId};
-use escapement_domain::ledger::Day;
-use escapement_domain::replica::backfills::Backfill;
-use escapement_domain::response::Accepted;
-use escapement_domain::start::{BackfillValues, StartRequest, StartSource};
-use escapement_domain::task::parameters::by_name;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{CommandId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::Accepted;
+use escapement_domain::monitoring::ledger::Day;
+use escapement_domain::starts::counting::{Closure, RunKind, Values, overrides};
+use escapement_domain::starts::rules::backfills::Backfill;
+use escapement_domain::starts::{BackfillValues, StartRequest, StartSource};
+use escapement_domain::tasks::parameters::by_name;
+use escapement_domain::tasks::plan::Timetable;
+use escapement_domain::tasks::state::Task;
 use escapement_formats::json::{Node, ValidationError};
 use escapement_security::Permission;
+use escapement_task_files::tasks::given_values;
 
 use super::ScheduleService;
 use super::occurrence_input::{BackfillRange, RangeEnd};

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use escapement_documents::tasks::{check_name, description};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
 use escapement_domain::schedule::calendar as domain;
 use escapement_domain::schedule::calendar::{Calendar, DatedWindow, Days, NamedDays, Window};
 use escapement_formats::json::{
     Encode, Field, Node, ValidationError, ValidationErrors, read, request_body, shown,
 };
+use escapement_task_files::tasks::{check_name, description};
 use serde::Serialize;
 use utoipa::ToSchema;
 

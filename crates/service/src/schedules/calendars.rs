@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::command::{OccurrenceOverride, Request};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::calendars::StoredCalendar;
-use escapement_domain::response::Accepted;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::command::{OccurrenceOverride, Request};
+use escapement_domain::messages::response::Accepted;
 use escapement_domain::schedule::calendar::Calendar;
-use escapement_domain::start::CalendarState;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::Timing;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::starts::CalendarState;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::plan::Timetable;
+use escapement_domain::tasks::rules::calendars::StoredCalendar;
+use escapement_domain::tasks::scheduling_rules::Timing;
+use escapement_domain::tasks::state::Task;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 

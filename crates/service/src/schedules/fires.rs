@@ -21,11 +21,11 @@ use escapement_audit::fires::{
     Fire, FireReconciler, Range, ReconciledTimers, ReconciliationError, Seed, Totals,
 };
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::shard::original_of;
-use escapement_domain::task::state::Stream;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::state::Stream;
+use escapement_domain::tenants::shard::original_of;
 use escapement_formats::json::ValidationError;
 use parking_lot::Mutex;
 

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use escapement_actors::concurrency;
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::calendars::Calendars;
-use escapement_domain::replica::slots::Slots;
-use escapement_domain::task::forecast::{Forecast, Peak, Steps};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::state::slots::Slots;
+use escapement_domain::tasks::forecast::{Forecast, Peak, Steps};
+use escapement_domain::tasks::rules::calendars::Calendars;
 use escapement_security::Permission;
 use parking_lot::Mutex;
 

@@ -1,10 +1,10 @@
 //! Validates pauses, changes of single upcoming occurrences, and backfills.
 
-use escapement_domain::command::OccurrenceOverride;
-use escapement_domain::ledger::Day;
-use escapement_domain::limits::BACKFILL_CONCURRENCY_MAX;
-use escapement_domain::task::state::PauseTerms;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::limits::BACKFILL_CONCURRENCY_MAX;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::command::OccurrenceOverride;
+use escapement_domain::monitoring::ledger::Day;
+use escapement_domain::tasks::state::PauseTerms;
 use escapement_formats::json::{
     Encode, Field, Node, Shape, TIMESTAMP_FORMAT, ValidationError, ValidationErrors, read, request_body,
     string_enum,

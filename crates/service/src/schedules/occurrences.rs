@@ -2,10 +2,10 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::command::{OccurrenceOverride, Request};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::state::Override;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::command::{OccurrenceOverride, Request};
+use escapement_domain::tasks::state::Override;
 use escapement_security::Permission;
 
 use super::ScheduleService;

@@ -9,14 +9,14 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::calendars::Calendars;
-use escapement_domain::replica::slots::Slots;
-use escapement_domain::task::coming::Fires;
-use escapement_domain::task::definition::WorkKind;
-use escapement_domain::task::state::Phase;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::state::slots::Slots;
+use escapement_domain::tasks::coming::Fires;
+use escapement_domain::tasks::definition::WorkKind;
+use escapement_domain::tasks::rules::calendars::Calendars;
+use escapement_domain::tasks::state::Phase;
 use escapement_security::Permission;
 
 use super::ScheduleService;

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::activity::ActivityKind;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::limits::{COMMAND_BYTES_MAX, REENCRYPTIONS_PER_COMMAND_MAX};
-use escapement_domain::replica::CLUSTER_TENANT;
-use escapement_domain::security::{EncryptedKind, Reencryption, SecurityRequest};
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::base::limits::{COMMAND_BYTES_MAX, REENCRYPTIONS_PER_COMMAND_MAX};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::state::CLUSTER_TENANT;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tenants::activity::ActivityKind;
+use escapement_domain::tenants::security::{EncryptedKind, Reencryption, SecurityRequest};
 use escapement_security::{KeyId, Permission, VaultError};
 
 use super::master_keys::{ValueCounts, node_list};

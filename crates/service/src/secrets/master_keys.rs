@@ -5,8 +5,8 @@ use std::fmt;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::security::EncryptedKind;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::tenants::security::EncryptedKind;
 use escapement_security::{KeyId, Permission};
 
 use super::SecretService;

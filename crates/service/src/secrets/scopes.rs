@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_actors::machine::LocalReplica;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::security::SecretScope;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::{Author, Definition};
+use escapement_actors::local_replica::LocalReplica;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::{Author, Definition};
+use escapement_domain::tenants::security::SecretScope;
 use escapement_executor::SecretGuard;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, secrets_named};

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::replica::security::StoredSecret;
-use escapement_domain::response::{Accepted, Rejection};
-use escapement_domain::security::{SecretScope, SecurityRequest};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::{Accepted, Rejection};
+use escapement_domain::tenants::rules::security::StoredSecret;
+use escapement_domain::tenants::security::{SecretScope, SecurityRequest};
 use escapement_executor::SecretSource;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Vault};

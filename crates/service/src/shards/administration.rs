@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
-use escapement_domain::command::Idempotency;
-use escapement_domain::response::Rejection;
-use escapement_domain::shard::{Location, ShardRejection};
+use escapement_domain::messages::command::Idempotency;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::tenants::shard::{Location, ShardRejection};
 use escapement_formats::json::{Node, ValidationError, read, request_body, shown};
 use escapement_security::{Permission, Role};
 use serde::{Deserialize, Serialize};

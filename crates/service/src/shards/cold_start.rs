@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use escapement_actors::concurrency;
 use escapement_actors::intent::Intent;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::event::ShardCheck;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::event::ShardCheck;
 
 use super::ShardService;
 use super::link::shard_caller;

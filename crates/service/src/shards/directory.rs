@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::record::Hash;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::shard::{Location, ShardRequest, ShardStep};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::shard::{Location, ShardRequest, ShardStep};
 use serde::{Deserialize, Serialize};
 
 use super::ShardService;

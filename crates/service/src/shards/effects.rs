@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use escapement_actors::intent::{Intent, Submission};
-use escapement_domain::command::Request;
-use escapement_domain::replica::CLUSTER_TENANT;
-use escapement_domain::response::{Accepted, CommandResponse, Rejection};
-use escapement_domain::shard::{Location, ShardRejection};
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::{Accepted, CommandResponse, Rejection};
+use escapement_domain::state::CLUSTER_TENANT;
+use escapement_domain::tenants::shard::{Location, ShardRejection};
 
 use super::ShardService;
 use super::directory::Presence;

@@ -6,10 +6,12 @@ use std::io::{self, Write};
 
 use escapement_actors::ports::Entropy;
 use escapement_audit::backup::Backup;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{ChainHead, Record, erase};
-use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
-use escapement_domain::shard::{Location, PART_BYTES, RECORDS_PER_COMMAND_MAX, ShardStep, original_of};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::record::{ChainHead, Record, erase};
+use escapement_domain::state::{CLUSTER_TENANT, ClusterState};
+use escapement_domain::tenants::shard::{
+    Location, PART_BYTES, RECORDS_PER_COMMAND_MAX, ShardStep, original_of,
+};
 use escapement_security::{DataKeys, Permission, Vault, WrappedKeys};
 
 use super::ShardService;

@@ -11,10 +11,10 @@
 use std::io::{self, Read, Write};
 
 use escapement_actors::ports::Cipher;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::{self, CodecError};
-use escapement_domain::record::{ChainHead, Hash, link};
-use escapement_domain::shard::{COMMAND_BYTES_MAX, ShardStep, decompress_part};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::{self, CodecError};
+use escapement_domain::messages::record::{ChainHead, Hash, link};
+use escapement_domain::tenants::shard::{COMMAND_BYTES_MAX, ShardStep, decompress_part};
 use escapement_security::{DataKeys, Vault, WrappedKeys, WrappedKeysError};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -285,8 +285,8 @@ impl<R: Read> ExportReader<R> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::replica::ClusterState;
-    use escapement_domain::task::sealed::Sealed;
+    use escapement_domain::state::ClusterState;
+    use escapement_domain::tasks::sealed::Sealed;
 
     use super::*;
 

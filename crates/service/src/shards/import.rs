@@ -8,11 +8,11 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
-use escapement_domain::response::Rejection;
-use escapement_domain::security::EncryptedKind;
-use escapement_domain::shard::{
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::state::{CLUSTER_TENANT, ClusterState};
+use escapement_domain::tenants::security::EncryptedKind;
+use escapement_domain::tenants::shard::{
     ArrivalStatus, COMMAND_BYTES_MAX, ImportedWork, Place, ShardRejection, ShardRequest, ShardStep,
 };
 use escapement_formats::json::{Field, Node, ValidationError, read, request_body, shown};

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
-use escapement_domain::shard::{Location, Place, original_of};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
+use escapement_domain::state::{CLUSTER_TENANT, ClusterState};
+use escapement_domain::tenants::shard::{Location, Place, original_of};
 use escapement_security::Permission;
 use serde::{Deserialize, Serialize};
 

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::record::Hash;
-use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
-use escapement_domain::shard::{ShardRequest, ShardStep, original_of};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::state::{CLUSTER_TENANT, ClusterState};
+use escapement_domain::tenants::shard::{ShardRequest, ShardStep, original_of};
 use escapement_security::KeyId;
 use serde::{Deserialize, Serialize};
 

@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency;
-use escapement_domain::codec;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
-use escapement_domain::record::{self, ChainHead, Record};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::shard::{
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::limits::RESULTS_PER_COMMAND_MAX;
+use escapement_domain::encoding::codec;
+use escapement_domain::messages::record::{self, ChainHead, Record};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::shard::{
     ArrivalStatus, Departure, PART_BYTES, Place, RECORDS_PER_COMMAND_MAX, Residency, ShardRequest, ShardStep,
 };
 use tokio::time::sleep;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::replica::{CLUSTER_TENANT, ClusterState};
-use escapement_domain::response::Rejection;
-use escapement_domain::shard::{
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::state::{CLUSTER_TENANT, ClusterState};
+use escapement_domain::tenants::shard::{
     ArrivalStatus, Departure, Location, Place, ShardRejection, ShardRequest, ShardStep,
 };
 use escapement_security::Permission;

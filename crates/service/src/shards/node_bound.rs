@@ -1,8 +1,8 @@
 //! Finds the tasks that choose nodes as their hosts. On another shard, those names and labels mean other machines.
 
-use escapement_domain::agent::{HostSelector, is_node_host};
-use escapement_domain::identifier::TenantId;
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::hosts::{HostSelector, is_node_host};
+use escapement_domain::tasks::sealed::Sealed;
 
 use super::ShardService;
 use crate::caller::Caller;

@@ -3,10 +3,10 @@
 
 use escapement_actors::intent::Intent;
 use escapement_actors::projection::{ExecutionQuery, ExecutionRow};
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::RecordHeader;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::record::RecordHeader;
 
 use super::{LinkError, ShardService};
 use crate::caller::{Caller, Consistency};

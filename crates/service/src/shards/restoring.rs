@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::shard::ShardRequest;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::shard::ShardRequest;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use escapement_actors::concurrency;
 use escapement_boxed::boxed;
-use escapement_domain::codec;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::record::Hash;
-use escapement_domain::shard::{Location, Place};
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::encoding::codec;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::tenants::shard::{Location, Place};
 use escapement_executor::{CallbackMessage, LeaseToken};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;

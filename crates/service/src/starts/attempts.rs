@@ -9,12 +9,12 @@ use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Executor, Executors, Finished, OutputChunk, OutputSink,
     OutputStream,
 };
-use escapement_domain::execution::failure::{Failure, FailureClass};
-use escapement_domain::execution::state::Execution;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::chains::AttemptValues;
-use escapement_domain::workflow::When;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::dependencies::rules::chains::AttemptValues;
+use escapement_domain::executions::failure::{Failure, FailureClass};
+use escapement_domain::executions::state::Execution;
+use escapement_domain::state::ClusterState;
+use escapement_domain::workflows::When;
 use escapement_executor::{check_values, is_quick_to_check};
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;

@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::grant::GROUP_SUBJECT;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::security::{API_KEY_SUBJECT, KeyLimits};
-use escapement_domain::start::StartSource;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::workflow::{Call, CallAuthor, StepWork};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::starts::StartSource;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tenants::grant::GROUP_SUBJECT;
+use escapement_domain::tenants::security::{API_KEY_SUBJECT, KeyLimits};
+use escapement_domain::workflows::{Call, CallAuthor, StepWork};
 use escapement_security::grants::GrantedRole;
 use escapement_security::{CustomRoles, Keys, Principal, Role};
 

@@ -1,4 +1,4 @@
-//! Authorizes and validates starts: the counterpart of [`escapement_domain::start`].
+//! Authorizes and validates starts: the counterpart of [`escapement_domain::starts`].
 //!
 //! Roles come from each node's configuration, and validators differ between releases, so the replicated state evaluates
 //! neither permissions nor JSON Schemas. A request is checked when it arrives. A start without a request opens
@@ -10,7 +10,7 @@ mod attempts;
 mod authors;
 mod run_values;
 
-use escapement_domain::start::StartSource;
+use escapement_domain::starts::StartSource;
 
 use crate::access::task_rights::OwnedTask;
 use crate::{Caller, ServiceError};

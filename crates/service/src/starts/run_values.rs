@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::run_values::RunValues;
+use escapement_domain::starts::run_values::RunValues;
+use escapement_domain::state::ClusterState;
 
 use super::StartService;
 

@@ -10,20 +10,20 @@ use std::sync::Arc;
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
 use escapement_actors::task::parts;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::BULK_TASKS_MAX;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Changed;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::state::ClusterState;
+use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, request_body, shown};
+use escapement_security::Permission;
+use escapement_task_files::tasks::{
     RequestedState, TaskDefinition, TaskNames, predecessor_names, relative_time_error, written_name,
     written_predecessors,
 };
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::Changed;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::BULK_TASKS_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::Rejection;
-use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, request_body, shown};
-use escapement_security::Permission;
 use utoipa::ToSchema;
 
 use super::Occasion;

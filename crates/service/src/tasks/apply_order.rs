@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::TaskChangeRequest;
-use escapement_documents::tasks::placed_calls;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::state::Task;
-use escapement_domain::task::trigger::Trigger;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::Task;
+use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::ValidationError;
+use escapement_task_files::tasks::placed_calls;
 
 use crate::Caller;
 

@@ -1,6 +1,6 @@
 //! Checks that the roles which a workflow's approvals name exist, since nobody could approve otherwise.
 
-use escapement_domain::task::definition::Definition;
+use escapement_domain::tasks::definition::Definition;
 use escapement_formats::json::ValidationError;
 use escapement_security::Keys;
 

@@ -5,16 +5,16 @@
 //! [`secret_scopes`](crate::secrets::scopes). A definition without an author was saved by its owner without a
 //! label limit, or before format 15.
 //!
-//! The replica itself starts no attempt for a disabled owner (`replica/owners`).
+//! The replica itself starts no attempt for a disabled owner (`tasks/rules/owners`).
 
 use std::sync::Arc;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::OLDEST;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::security::ApiKey;
-use escapement_domain::task::action::{Action, Operation};
-use escapement_domain::task::definition::{Author, Definition};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::OLDEST;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::action::{Action, Operation};
+use escapement_domain::tasks::definition::{Author, Definition};
+use escapement_domain::tenants::security::ApiKey;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Principal, Reference, references};
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Intent, TaskChangeRequests};
 use escapement_actors::task::dry_run;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::Changed;
-use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::messages::command::Changed;
+use escapement_domain::messages::response::{Accepted, Rejection};
 use escapement_formats::json::ValidationError;
 
 use super::TaskService;

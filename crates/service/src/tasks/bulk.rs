@@ -9,15 +9,15 @@
 use escapement_actors::intent::{Draft, Intent};
 use escapement_actors::task::parts;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{RequestedState, ValidatedTask};
-use escapement_domain::command::{Idempotency, Request};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::{BULK_TASKS_MAX, IDEMPOTENCY_WINDOW};
-use escapement_domain::record::Hash;
-use escapement_domain::response::{Accepted, Rejection};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::{BULK_TASKS_MAX, IDEMPOTENCY_WINDOW};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::command::{Idempotency, Request};
+use escapement_domain::messages::record::Hash;
+use escapement_domain::messages::response::{Accepted, Rejection};
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
+use escapement_task_files::tasks::{RequestedState, ValidatedTask};
 
 use super::TaskService;
 use super::references::{TaskReferences, refused_among};

@@ -6,19 +6,19 @@ use std::collections::BTreeSet;
 
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{
-    RequestedState, TaskNames, ValidatedTask, predecessor_names, written_predecessors,
-};
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Idempotency;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::Rejection;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::name::TaskName;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Idempotency;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::name::TaskName;
 use escapement_formats::json::{Node, ValidationError, shown};
 use escapement_security::Permission;
+use escapement_task_files::tasks::{
+    RequestedState, TaskNames, ValidatedTask, predecessor_names, written_predecessors,
+};
 
 use super::Occasion;
 use super::TaskService;
@@ -164,7 +164,7 @@ impl<'a> TaskService<'a> {
         node: Node<'_>,
     ) -> Result<PlannedTask, ServiceError> {
         caller.may_on_some_tasks(Permission::CreateTasks)?;
-        if let Some(error) = escapement_documents::tasks::relative_time_error(node, "") {
+        if let Some(error) = escapement_task_files::tasks::relative_time_error(node, "") {
             return Err(ServiceError::Invalid { faults: vec![error] });
         }
         let (checked, present) = match self.task_named(caller, name).await {

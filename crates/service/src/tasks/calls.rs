@@ -1,10 +1,10 @@
 //! Checks that the author of a definition may start the tasks that its steps call.
 
-use escapement_documents::tasks::{TaskNames, placed_calls};
-use escapement_domain::start::StartSource;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::workflow::Call;
+use escapement_domain::starts::StartSource;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::workflows::Call;
 use escapement_formats::json::ValidationError;
+use escapement_task_files::tasks::{TaskNames, placed_calls};
 
 use super::TaskService;
 use crate::caller::Caller;

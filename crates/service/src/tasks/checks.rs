@@ -3,17 +3,17 @@
 use std::borrow::{Borrow, Cow};
 
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::scheduling_rules::Timing;
+use escapement_domain::tasks::state::Task;
+use escapement_formats::json::{Node, ValidationError};
+use escapement_security::Permission;
+use escapement_task_files::tasks::{
     ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, keep_stored_utc,
     predecessor_names, unfit_calendars, written_name,
 };
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::Timing;
-use escapement_domain::task::state::Task;
-use escapement_formats::json::{Node, ValidationError};
-use escapement_security::Permission;
 
 use super::TaskService;
 use super::redaction::{mask_errors, restore};

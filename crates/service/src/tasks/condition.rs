@@ -4,15 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::execution::state::{Execution, Stage};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::ledger::Standing;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::chains::WorkflowRun;
-use escapement_domain::task::rules::Requirement;
-use escapement_domain::task::state::{LastExecution, Task};
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::dependencies::rules::chains::WorkflowRun;
+use escapement_domain::executions::state::{Execution, Stage};
+use escapement_domain::monitoring::ledger::Standing;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::scheduling_rules::Requirement;
+use escapement_domain::tasks::state::{LastExecution, Task};
 
 use super::TaskService;
 use super::wait_reasons::{is_waiting, queued, waiting_for};

@@ -1,10 +1,10 @@
 //! Warns of the occurrences that a change of a task's `business_days` repeats or loses.
 
 use escapement_domain::schedule::BusinessDays;
-use escapement_domain::task::date_changes::Crossing;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::state::Task;
+use escapement_domain::tasks::date_changes::Crossing;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::plan::Timetable;
+use escapement_domain::tasks::state::Task;
 
 use super::TaskService;
 use crate::caller::Caller;

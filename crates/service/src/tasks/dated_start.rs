@@ -1,19 +1,19 @@
 //! Gives a manual start its dates. One for a business date also gets its scheduled time, unless it would repeat work.
 
-use escapement_documents::tasks::ManualStart;
-use escapement_domain::capability::Capability;
-use escapement_domain::counting::{Closure, RunDates, RunKind, RunRole, Values, overrides};
-use escapement_domain::json::Json;
-use escapement_domain::ledger::Day;
-use escapement_domain::start::NewJob;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::parameters::by_name;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::task::rules::Timing;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::state::{Phase, Task};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::json::Json;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::monitoring::ledger::Day;
+use escapement_domain::starts::NewJob;
+use escapement_domain::starts::counting::{Closure, RunDates, RunKind, RunRole, Values, overrides};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::parameters::by_name;
+use escapement_domain::tasks::plan::Timetable;
+use escapement_domain::tasks::scheduling_rules::Timing;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::state::{Phase, Task};
 use escapement_formats::json::ValidationError;
+use escapement_task_files::tasks::ManualStart;
 
 use super::TaskService;
 use crate::caller::{Caller, Consistency};

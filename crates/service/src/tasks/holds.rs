@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{RequestedState, ValidatedTask};
-use escapement_domain::capability::Capability;
-use escapement_domain::execution::state::Execution;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::start::{Hold, StartRequest};
-use escapement_domain::task::state::{PauseTerms, Task};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Execution;
+use escapement_domain::starts::{Hold, StartRequest};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::{PauseTerms, Task};
 use escapement_formats::json::ValidationError;
+use escapement_task_files::tasks::{RequestedState, ValidatedTask};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use escapement_domain::agent::{
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::hosts::{
     Agent, HostRequirement, HostSelector, KUBERNETES_FACT, agent_id, is_node_host,
 };
-use escapement_domain::command::{Programs, WorkerCapabilities};
-use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::{Requirement, SchedulingRules};
-use escapement_domain::workflow::Plan;
+use escapement_domain::messages::command::{Programs, WorkerCapabilities};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::scheduling_rules::{Requirement, SchedulingRules};
+use escapement_domain::workflows::Plan;
 use escapement_executor::NO_SANDBOX_FACT;
 
 use super::wait_reasons::offer;

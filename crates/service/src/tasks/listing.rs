@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::agent::{Agent, HostSelector, agent_id};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::replica::bloom_index::BloomQuery;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::hosts::{Agent, HostSelector, agent_id};
 use escapement_domain::schedule::calendar::Calendar;
-use escapement_domain::task::definition::WorkKind;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::definition::WorkKind;
+use escapement_domain::tasks::rules::bloom_index::BloomQuery;
+use escapement_domain::tasks::state::Task;
 use escapement_security::Permission;
 
 use super::TaskService;

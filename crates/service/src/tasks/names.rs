@@ -3,11 +3,11 @@
 //! The state machine refuses a taken name too, but its rejection names the task. Slugs of monitors need not be unique, and a second
 //! monitor with a slug breaks every ping that uses it.
 
-use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::{grace_of, slug_of};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::SchedulingRules;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::monitoring::monitor::{grace_of, slug_of};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_formats::json::{ValidationError, shown};
 
 use super::TaskService;

@@ -5,16 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_documents::tasks::ManualStart;
-use escapement_domain::agent::{HostSelector, Labels, agent_id};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::limits::HOST_NAMES_BYTES_MAX;
-use escapement_domain::start::StartSource;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::state::Task;
-use escapement_domain::workflow::Step;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::limits::HOST_NAMES_BYTES_MAX;
+use escapement_domain::hosts::{HostSelector, Labels, agent_id};
+use escapement_domain::starts::StartSource;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::state::Task;
+use escapement_domain::workflows::Step;
 use escapement_formats::json::ValidationError;
+use escapement_task_files::tasks::ManualStart;
 
 use super::TaskService;
 use super::hosts::{described, listed};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_domain::tasks::state::Task;
 use escapement_formats::json::ValidationError;
 use escapement_security::references;
 

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::security::API_KEY_SUBJECT;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::state::Task;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::state::Task;
+use escapement_domain::tenants::security::API_KEY_SUBJECT;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 

@@ -5,18 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use escapement_documents::tasks::definition_json;
-use escapement_domain::braces;
-use escapement_domain::event::Event;
-use escapement_domain::record::Hash;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::parameter_kinds::MASK;
-use escapement_domain::task::texts::{Content, References, Slot, Text, WORKSPACE};
+use escapement_domain::base::braces;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::parameter_kinds::MASK;
+use escapement_domain::tasks::texts::{Content, References, Slot, Text, WORKSPACE};
 use escapement_formats::json::ValidationError;
 pub use escapement_security::credentials::is_credential_name;
 use escapement_security::masking::{Searched, mask_document, visit_searched};
 use escapement_security::references;
+use escapement_task_files::tasks::definition_json;
 use reqwest::Url;
 use serde_json::Value;
 
@@ -236,10 +236,10 @@ pub fn texts_with_secrets(action: &Action) -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::task::action::{HttpAction, ProcessAction};
-    use escapement_domain::task::script::{InterpreterSource, Script};
-    use escapement_domain::task::trigger::Trigger;
-    use escapement_domain::workflow::{Step, StepWork};
+    use escapement_domain::tasks::action::{HttpAction, ProcessAction};
+    use escapement_domain::tasks::script::{InterpreterSource, Script};
+    use escapement_domain::tasks::trigger::Trigger;
+    use escapement_domain::workflows::{Step, StepWork};
 
     use super::*;
 
@@ -352,7 +352,7 @@ mod tests {
             let mut action = Action::Process(ProcessAction::new("/bin/true"));
             action.change_setup(|it| it.workspace.get_or_insert_default().git = Some(url.into()));
             let steps = names.iter().map(|name| Step::new(*name, StepWork::Action(action.clone())));
-            Action::Workflow { steps: steps.collect(), since: escapement_domain::codec::Since }
+            Action::Workflow { steps: steps.collect(), since: escapement_domain::encoding::codec::Since }
         };
         let url = "https://tok3n@h/{{parameters.a}}@b";
         let masked = "https://***@h/{{parameters.a}}@b";

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use escapement_documents::tasks::placed_calls;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::response::Rejection;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::workflow::WorkflowRejection::{CallCycle, CallDepth};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::trigger::Trigger;
+use escapement_domain::workflows::WorkflowRejection::{CallCycle, CallDepth};
 use escapement_formats::json::{ValidationError, escaped};
+use escapement_task_files::tasks::placed_calls;
 
 use crate::error::ServiceError;
 use crate::schedules::calendar_input::no_such_calendar;
@@ -47,7 +47,7 @@ impl TaskReferences {
             calendars: definition.calendars.clone(),
             business_calendars: (
                 definition.business_calendars().map(str::to_owned).collect(),
-                escapement_documents::tasks::business_calendar_pointer(definition),
+                escapement_task_files::tasks::business_calendar_pointer(definition),
             ),
             resources: own.chain(of_steps).collect(),
             awaited: definition.trigger.awaited().to_vec(),

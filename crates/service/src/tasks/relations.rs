@@ -5,14 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use escapement_documents::tasks::{errors_among_others, placed_calls};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::replica::bloom_index::BloomQuery;
+use escapement_domain::base::identifier::TaskId;
 use escapement_domain::schedule::FindCalendar;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::listening::Listening;
-use escapement_domain::workflow::{Approval, Step};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::listening::Listening;
+use escapement_domain::tasks::rules::bloom_index::BloomQuery;
+use escapement_domain::workflows::{Approval, Step};
 use escapement_formats::json::ValidationError;
+use escapement_task_files::tasks::{errors_among_others, placed_calls};
 
 use super::TaskService;
 use super::listing::SCAN_BATCH;

@@ -9,19 +9,19 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use escapement_actors::intent::Intent;
 use escapement_actors::ports::{AttemptOrder, Entropy};
-use escapement_domain::codec::{self, Since};
-use escapement_domain::command::Request;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::json::Json;
-use escapement_domain::limits::PARAMETER_VALUES_BYTES_MAX;
-use escapement_domain::replica::chains::AttemptValues;
-use escapement_domain::security::SecurityRequest;
-use escapement_domain::start::NewJob;
-use escapement_domain::task::parameter_kinds::{
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::json::Json;
+use escapement_domain::base::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_domain::dependencies::rules::chains::AttemptValues;
+use escapement_domain::encoding::codec::{self, Since};
+use escapement_domain::messages::command::Request;
+use escapement_domain::starts::NewJob;
+use escapement_domain::tasks::parameter_kinds::{
     MASK, ParameterKind, ciphertext, encrypted, may_be_encrypted,
 };
-use escapement_domain::task::parameters::{Parameter, by_name};
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::tasks::parameters::{Parameter, by_name};
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tenants::security::SecurityRequest;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Vault, VaultError};
 

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, Intent};
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{RequestedState, ValidatedTask};
-use escapement_domain::capability::Capability;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::response::{Accepted, Rejection};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::{Accepted, Rejection};
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::schedule::{DisplayedInstant, LocalClock};
-use escapement_domain::task::coming::Fires;
-use escapement_domain::task::state::{PauseTerms, Task};
+use escapement_domain::tasks::coming::Fires;
+use escapement_domain::tasks::state::{PauseTerms, Task};
 use escapement_formats::json::Node;
 use escapement_security::Permission;
+use escapement_task_files::tasks::{RequestedState, ValidatedTask};
 
 use super::TaskService;
 use super::references::TaskReferences;

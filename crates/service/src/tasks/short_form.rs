@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_documents::tasks::written_pointer;
-use escapement_domain::json;
+use escapement_domain::base::json;
 use escapement_formats::json::{Node, ValidationError};
+use escapement_task_files::tasks::written_pointer;
 
 use crate::error::ServiceError;
 

@@ -5,10 +5,10 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_documents::tasks::{TaskNames, complete_successor, loses_inherited_zone, zone_of};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::tasks::definition::Definition;
 use escapement_formats::json::{Node, ValidationError};
+use escapement_task_files::tasks::{TaskNames, complete_successor, loses_inherited_zone, zone_of};
 
 use super::TaskService;
 use crate::caller::Caller;

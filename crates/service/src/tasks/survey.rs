@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::state::{LastExecution, Task};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::state::{LastExecution, Task};
 use escapement_security::Permission;
 
 use super::TaskService;

@@ -4,13 +4,13 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::change::Subject;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::state::Stream;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::change::Subject;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::state::Stream;
 use escapement_security::Permission;
 
 use super::TaskService;

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use escapement_domain::event::PauseCause;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::PauseCause;
 use escapement_domain::schedule::calendar::Calendar;
-use escapement_domain::task::coming::Fires;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::name::HIDDEN_NAME;
-use escapement_domain::task::state::{LastExecution, PauseTerms, Phase, Task};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::coming::Fires;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::name::HIDDEN_NAME;
+use escapement_domain::tasks::state::{LastExecution, PauseTerms, Phase, Task};
 
 use super::TaskService;
 pub use super::offline::LoanView;
 use super::redaction::conceal;
 use crate::caller::Caller;
-pub use escapement_domain::task::state::Phase as TaskState;
+pub use escapement_domain::tasks::state::Phase as TaskState;
 
 use crate::error::ServiceError;
 

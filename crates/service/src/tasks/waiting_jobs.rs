@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::execution::state::{Execution, Status};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::limits::REDEFINED_BYTES_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::start::StartSource;
-use escapement_domain::task::parameters::by_name;
-use escapement_domain::task::state::Task;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::limits::REDEFINED_BYTES_MAX;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::{Execution, Status};
+use escapement_domain::messages::command::Request;
+use escapement_domain::starts::StartSource;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::parameters::by_name;
+use escapement_domain::tasks::state::Task;
 use escapement_formats::json::ValidationError;
 
 use super::TaskService;

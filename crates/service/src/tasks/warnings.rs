@@ -1,11 +1,11 @@
 //! The warnings about a definition. Every way of saving, `check` and `try` take them from [`definition_warnings`].
 
 use escapement_boxed::boxed;
-use escapement_documents::tasks::{Lint, Warning, named_warnings};
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::Definition;
 use escapement_executor::ProcessRules;
 use escapement_security::secrets_named;
+use escapement_task_files::tasks::{Lint, Warning, named_warnings};
 
 use super::TaskService;
 use super::hosts::host_warnings;

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_domain::approval::StepPath;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::workflows::approval::StepPath;
 
 use super::TestResultService;
 use super::loading::{Budget, bounded};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::execution::cause::{Cause, pattern_of};
+use escapement_domain::executions::cause::{Cause, pattern_of};
 
 use super::{CaseStatus, ExecutionTests, MergedCase};
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use escapement_actors::ports::ArtifactReadError;
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;

@@ -2,12 +2,12 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::action::Action;
-use escapement_domain::test_exemption::{Exemption, ExemptionChange, Exemptions, Target};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::executions::test_exemption::{Exemption, ExemptionChange, Exemptions, Target};
+use escapement_domain::tasks::action::Action;
 use escapement_executor::junit::{CaseStatus, is_stand_in};
 use escapement_executor::test_plan::runner_arguments::Runner;
 use escapement_formats::json::{Field, Node, ValidationError, read, request_body};

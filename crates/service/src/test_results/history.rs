@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 
-use escapement_domain::codec::{self, Since};
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::split::without_shard;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::{self, Since};
+use escapement_domain::executions::state::Status;
+use escapement_domain::workflows::split::without_shard;
 use escapement_executor::junit::{CaseCounts, CaseStatus};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use escapement_actors::ports::ArtifactReadError;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::test_history::has_results;
-use escapement_domain::workflow::split::receipt;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::executions::test_history::has_results;
+use escapement_domain::workflows::split::receipt;
 use escapement_executor::junit::{AttemptResults, hidden_times_of, projects_of};
 use futures::future::join_all;
 

@@ -9,17 +9,17 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::test_history::{TestHistoryHead, TestRecordPart};
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::Workspace;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Status;
+use escapement_domain::executions::test_history::{TestHistoryHead, TestRecordPart};
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::Workspace;
 use escapement_security::Principal;
 use tokio::sync::Notify;
 

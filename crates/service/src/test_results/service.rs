@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::action::Action;
-use escapement_domain::test_history::has_results;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::test_history::has_results;
+use escapement_domain::tasks::action::Action;
 use escapement_security::Permission;
 
 use super::TestResultService;

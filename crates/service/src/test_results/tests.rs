@@ -6,13 +6,13 @@ mod nights;
 
 use std::sync::Arc;
 
-use escapement_domain::command::{AttemptOutcome, Programs};
-use escapement_domain::execution::artifact::Artifact;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::record::Hash;
-use escapement_domain::test_history::RESULTS_PATH;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::artifact::Artifact;
+use escapement_domain::executions::state::Status;
+use escapement_domain::executions::test_history::RESULTS_PATH;
+use escapement_domain::messages::command::{AttemptOutcome, Programs};
+use escapement_domain::messages::record::Hash;
 use escapement_executor::junit::CaseResult;
 use escapement_formats::json;
 use escapement_security::Role;

@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::test_exemption::Exemptions;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Status;
+use escapement_domain::executions::test_exemption::Exemptions;
 use escapement_executor::junit::{CaseCounts, CaseStatus};
 
 use super::history::{Case, History};

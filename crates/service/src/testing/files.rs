@@ -8,10 +8,10 @@ use escapement_actors::intent::{AgentBatch, AgentBatchReply, SubmitError};
 use escapement_actors::ports::{
     ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter, Clock as _,
 };
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Command, Origin, Request};
-use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
-use escapement_domain::task::parameter_kinds::Upload;
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::{Command, Origin, Request};
+use escapement_domain::tasks::parameter_kinds::Upload;
 use futures::future::{BoxFuture, ready};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_documents::tasks::parameter_values;
-use escapement_domain::limits::SPAN_MAX;
-use escapement_domain::task::parameters::Parameter;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timer::{DueTime, KEY_BYTES_MAX, NewTimer};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::limits::SPAN_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::parameters::Parameter;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::timers::{DueTime, KEY_BYTES_MAX, NewTimer};
 use escapement_formats::json::{
     self, Field, Node, ValidationError, ValidationErrors, read, request_body, shown,
 };
+use escapement_task_files::tasks::parameter_values;
 use serde_json::Value;
 use utoipa::ToSchema;
 

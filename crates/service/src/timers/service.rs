@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Idempotency, Request};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::COMMAND_BYTES_MAX;
-use escapement_domain::response::{Accepted, Rejection};
-use escapement_domain::start::StartSource;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timer::{
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::COMMAND_BYTES_MAX;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::{Idempotency, Request};
+use escapement_domain::messages::response::{Accepted, Rejection};
+use escapement_domain::starts::StartSource;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::timers::{
     NewTimer, PendingTimers, SETS_PER_COMMAND_MAX, Timer, TimerId, TimerRejection, TimerRequest,
     TimerResponse,
 };

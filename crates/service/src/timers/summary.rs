@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_security::Permission;
 
 use super::TimerService;

@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::codec::Since;
-use escapement_domain::command::{AttemptOutcome, Request};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::execution::state::Execution;
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::response::Rejection;
-use escapement_domain::shard::original_of;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::executions::state::Execution;
+use escapement_domain::messages::command::{AttemptOutcome, Request};
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::tenants::shard::original_of;
 use escapement_executor::{CallbackMessage, CallbackResponse, CallbackStatus, LeaseToken};
 use escapement_security::Principal;
 use futures::future::BoxFuture;
@@ -283,8 +283,8 @@ mod tests {
     use std::sync::{Arc, Barrier};
     use std::time::Duration;
 
-    use escapement_domain::command::Programs;
-    use escapement_domain::replica::ClusterState;
+    use escapement_domain::messages::command::Programs;
+    use escapement_domain::state::ClusterState;
     use escapement_security::Role;
 
     use crate::testing::{TestNode, caller};

@@ -3,16 +3,16 @@
 //! Small completions share a command. One that fails affects no other.
 
 use escapement_actors::intent::Intent;
-use escapement_documents::tasks::worker_name;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::limits::{COMMAND_BYTES_MAX, LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX};
-use escapement_domain::response::Accepted;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::limits::{COMMAND_BYTES_MAX, LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::response::Accepted;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read};
 use escapement_security::Permission;
+use escapement_task_files::tasks::worker_name;
 use futures::future::{join, join_all, try_join_all};
 use utoipa::ToSchema;
 

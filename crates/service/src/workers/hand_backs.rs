@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::{AttemptOutcome, Request};
-use escapement_domain::execution::state::Execution;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Execution;
+use escapement_domain::messages::command::{AttemptOutcome, Request};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_formats::json;
 use escapement_security::Permission;
 

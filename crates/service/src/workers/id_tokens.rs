@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{AttemptOrder, Clock};
 use escapement_executor::IdTokenSource;
 use escapement_security::{ClusterKey, CustomRoles, Keys, Permission, Role, Vault};

@@ -3,19 +3,19 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use escapement_documents::tasks::worker_name;
-use escapement_domain::codec::Since;
-use escapement_domain::command::AttemptOutcome;
-use escapement_domain::execution::failure::{Failure, FailureClass};
-use escapement_domain::limits::{
+use escapement_domain::base::limits::{
     ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX,
     PROGRESS_BYTES_MAX, RESULT_BYTES_MAX, RETRY_AFTER_MAX,
 };
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::failure::{Failure, FailureClass};
+use escapement_domain::messages::command::AttemptOutcome;
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_executor::LeaseToken;
 use escapement_formats::json::read::{self, Reader};
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, request_body, string_enum};
+use escapement_task_files::tasks::worker_name;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;

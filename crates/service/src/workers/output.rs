@@ -3,11 +3,11 @@
 //! Does not contain: storing it, which the gateway does as for agents.
 
 use escapement_boxed::boxed;
-use escapement_domain::agent::protocol::{Chunk, Stream};
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::response::Rejection;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::hosts::protocol::{Chunk, Stream};
+use escapement_domain::messages::response::Rejection;
 use escapement_formats::json::{
     Field, Node, ValidationError, ValidationErrors, read, request_body, string_enum,
 };

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::command::Programs;
-use escapement_domain::execution::state::Holder;
-use escapement_domain::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
-use escapement_domain::replica::placement::Condition;
+use escapement_domain::base::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
+use escapement_domain::executions::state::Holder;
+use escapement_domain::messages::command::Programs;
+use escapement_domain::placement::Condition;
 use escapement_security::Permission;
 
 use super::WorkerService;

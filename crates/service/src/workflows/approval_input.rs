@@ -1,7 +1,7 @@
 //! Validates decisions on approvals.
 
-use escapement_domain::limits::{APPROVAL_COMMENT_BYTES_MAX, PARAMETERS_MAX};
-use escapement_domain::record::Hash;
+use escapement_domain::base::limits::{APPROVAL_COMMENT_BYTES_MAX, PARAMETERS_MAX};
+use escapement_domain::messages::record::Hash;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, raw, read, request_body};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;

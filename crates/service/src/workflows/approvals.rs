@@ -10,26 +10,26 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_documents::tasks::approval_values;
-use escapement_domain::approval::{CoveredArtifact, artifacts_digest};
-use escapement_domain::codec::Since;
-use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::command::Request;
-use escapement_domain::execution::state::{Execution, Occurrence};
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::json::Json;
-use escapement_domain::record::Hash;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::response::Rejection;
-use escapement_domain::task::parameters::Parameter;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::{
+use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::json::Json;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::{Execution, Occurrence};
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::parameters::Parameter;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::state::Task;
+use escapement_domain::workflows::approval::{CoveredArtifact, artifacts_digest};
+use escapement_domain::workflows::{
     Approval, ApprovalDecision, ApprovalSubject, KeptStep, Plan, When, WorkflowRejection, WorkflowRequest,
 };
 use escapement_formats::json::{self, ValidationError, shown};
 use escapement_security::{Permission, Role};
+use escapement_task_files::tasks::approval_values;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 

@@ -4,8 +4,8 @@
 //! from that step can succeed.
 
 use escapement_boxed::boxed;
-use escapement_domain::execution::state::Status;
-use escapement_domain::workflow::{Plan, Workspace};
+use escapement_domain::executions::state::Status;
+use escapement_domain::workflows::{Plan, Workspace};
 
 use super::WorkflowService;
 use super::steps::{WorkflowStep, WorkflowView};

@@ -1,13 +1,13 @@
 //! Retries that repeat only the test cases that failed. They are the retry items of each execution.
 
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec;
-use escapement_domain::command::Reopening;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::response::Rejection;
-use escapement_domain::workflow::KeptStep;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::command::Reopening;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::workflows::KeptStep;
 
 use super::WorkflowService;
 use super::step_retries::check_size;

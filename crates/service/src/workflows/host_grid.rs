@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::collecting::SharedSort as _;
-use escapement_domain::execution::state::Status;
-use escapement_domain::workflow::Plan;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::executions::state::Status;
+use escapement_domain::workflows::Plan;
 
 use super::steps::{WorkflowStep, WorkflowView};
 use crate::executions::causes::allows_failure;

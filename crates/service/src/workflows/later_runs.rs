@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::execution::state::Status;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::{KeptStep, Plan, PlannedStep, RetryFrom, When};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Status;
+use escapement_domain::workflows::{KeptStep, Plan, PlannedStep, RetryFrom, When};
 
 use super::WorkflowService;
 use super::step_retries::ended_steps;

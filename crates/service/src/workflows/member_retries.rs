@@ -1,8 +1,8 @@
 //! A retry that keeps steps needs the members of pools on which they have worked.
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::workflow::KeptStep;
+use escapement_domain::executions::state::Status;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::workflows::KeptStep;
 
 use super::WorkflowService;
 use crate::caller::Caller;

@@ -4,17 +4,17 @@
 use escapement_actors::intent::Intent;
 use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::event::{Event, GiveUpCause};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{CommandId, ExecutionId, TaskId, TenantId};
-use escapement_domain::json::Json;
-use escapement_domain::replica::causes::event_document;
-use escapement_domain::response::Accepted;
-use escapement_domain::start::{Unstarted, UnstartedCause};
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use escapement_domain::base::json::Json;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::command::Request;
+use escapement_domain::messages::event::{Event, GiveUpCause};
+use escapement_domain::messages::response::Accepted;
+use escapement_domain::starts::rules::causes::event_document;
+use escapement_domain::starts::{Unstarted, UnstartedCause};
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_security::Permission;
 
 use super::WorkflowService;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::event::SkipReason;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::workflow::{KeptRollout, KeptStep, Matrix, Plan, SkipCause, StepEnd};
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::messages::event::SkipReason;
+use escapement_domain::workflows::{KeptRollout, KeptStep, Matrix, Plan, SkipCause, StepEnd};
 
 use super::WorkflowService;
 use super::step_retries::{history_is_gone, results};

@@ -2,15 +2,15 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Reopening, Request};
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::limits::NAME_BYTES_MAX;
-use escapement_domain::response::Rejection;
-use escapement_domain::start::REASON_BYTES_MAX;
-use escapement_domain::workflow::{SkipCause, SkipRefusal, StepEnd, StepSkip};
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::limits::NAME_BYTES_MAX;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::command::{Reopening, Request};
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::starts::REASON_BYTES_MAX;
+use escapement_domain::workflows::{SkipCause, SkipRefusal, StepEnd, StepSkip};
 use escapement_formats::json::{Field, ValidationError, read, request_body, shown, suggestion};
 use utoipa::ToSchema;
 

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::codec::Since;
-use escapement_domain::event::SkipReason;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::json::Json;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::workflow::Plan;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::json::Json;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::messages::event::SkipReason;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::Plan;
 
 use super::WorkflowService;
 use crate::caller::Caller;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use escapement_domain::codec::Since;
-use escapement_domain::execution::state::{Occurrence, Status};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::workflow::{KeptStep, Plan};
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::{Occurrence, Status};
+use escapement_domain::workflows::{KeptStep, Plan};
 
 use super::WorkflowService;
 use super::steps::WorkflowStep;

@@ -23,9 +23,9 @@ use escapement_actors::ports::{
     ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter, Clock,
 };
 use escapement_boxed::boxed;
-use escapement_domain::identifier::{ExecutionId, NodeId, TaskId, TenantId};
-use escapement_domain::task::parameter_kinds::Upload;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::tasks::parameter_kinds::Upload;
 use escapement_security::{DataKeys, Vault};
 use frames::{FramePosition, SegmentWriter};
 use futures::FutureExt as _;

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use escapement_actors::ports::{Cipher, FileJob, Files};
-use escapement_domain::identifier::TenantId;
+use escapement_domain::base::identifier::TenantId;
 use escapement_security::DataKeys;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::task::action::Action;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::tasks::action::Action;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;

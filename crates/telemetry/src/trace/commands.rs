@@ -6,8 +6,8 @@ use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
 use escapement_actors::ports::{Clock, Leader};
-use escapement_domain::command::Report;
-use escapement_domain::response::CommandResponse;
+use escapement_domain::messages::command::Report;
+use escapement_domain::messages::response::CommandResponse;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 

@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::projection::lent;
 use escapement_boxed::boxed;
-use escapement_domain::codec::Since;
-use escapement_domain::event::{AttemptEnded, Event};
-use escapement_domain::execution::state::{Execution, Holder, Occurrence, Stage};
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::{Record, RecordHeader};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::{Execution, Holder, Occurrence, Stage};
+use escapement_domain::messages::event::{AttemptEnded, Event};
+use escapement_domain::messages::record::{Record, RecordHeader};
+use escapement_domain::state::ClusterState;
 
 use super::{AttributeValue, Span, SpanId, Spans, TraceId, TraceSpanKind};
 use crate::Metrics;

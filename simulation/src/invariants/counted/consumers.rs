@@ -1,9 +1,9 @@
 //! *only-regular*: joins, waits, watermarks and the ledger use only regular runs.
 
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::ledger::{Day, Entry, Ledger, NoRows, Verdict};
-use escapement_domain::workflow::Wait;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::executions::inputs::ExecutionInputs;
+use escapement_domain::monitoring::ledger::{Day, Entry, Ledger, NoRows, Verdict};
+use escapement_domain::workflows::Wait;
 
 use super::{Case, Inputs, Run, Witness};
 use crate::evidence::Evidence;

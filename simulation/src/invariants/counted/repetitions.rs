@@ -1,10 +1,10 @@
 //! *not-repeated* and *same-values*: when work may run again, and with which inputs.
 
-use escapement_domain::by_date::Rerun;
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::json::Json;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::json::Json;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::dependencies::by_date::Rerun;
+use escapement_domain::executions::inputs::ExecutionInputs;
 
 use super::roles::date_at;
 use super::{Case, Inputs, PendingRerun, Progress, Run, Witness};

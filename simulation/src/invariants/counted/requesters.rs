@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::{Holder, Occurrence};
-use escapement_domain::identifier::{CommandId, ExecutionId};
-use escapement_domain::record::Record;
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::identifier::{CommandId, ExecutionId};
+use escapement_domain::executions::state::{Holder, Occurrence};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::workflows::WorkflowEvent;
 
 use crate::evidence::Violation;
 

@@ -1,12 +1,12 @@
 //! *run-role*: derives the kind and the dates of a run from its request or its origin.
 
-use escapement_domain::counting::{RunDates, RunKind, RunRole};
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::ledger::Day;
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::inputs::ExecutionInputs;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::ledger::Day;
+use escapement_domain::starts::counting::{RunDates, RunKind, RunRole};
 
 use super::{Case, Role, Run, Witness};
 use crate::world::repeated_work::{Order, OrderKind};

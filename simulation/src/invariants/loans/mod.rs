@@ -11,12 +11,12 @@ mod model;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::loan::{LoanEvent, LoanFact};
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::definition::Overlap;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::loan::{LoanEvent, LoanFact};
+use escapement_domain::messages::event::Event;
+use escapement_domain::tasks::definition::Overlap;
 
 use self::model::{LentModel, LoanModel, TaskLoans, task_loans};
 use super::task_history::{Settlement, TaskHistories, TaskHistory};

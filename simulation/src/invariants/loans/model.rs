@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::loan::{LoanEvent, LoanFact};
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::loan::{LoanEvent, LoanFact};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
 
 use super::Findings;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::incident::ERROR_CHANGED;
+use escapement_domain::monitoring::incident::ERROR_CHANGED;
 
 use super::describe;
 use super::model::Model;

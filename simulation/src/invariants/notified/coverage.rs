@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::incident::ERROR_CHANGED;
+use escapement_domain::monitoring::incident::ERROR_CHANGED;
 use escapement_service::notifications::Phase;
 
 use super::listed::is_stopped;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::event::Event;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::state::Phase;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::messages::event::Event;
+use escapement_domain::tasks::state::Phase;
 use escapement_service::notifications::Subject;
 
 use super::describe;

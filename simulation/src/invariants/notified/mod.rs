@@ -11,8 +11,8 @@ mod timeliness;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::agent::{is_node_host, node_host};
-use escapement_domain::event::Event;
+use escapement_domain::hosts::{is_node_host, node_host};
+use escapement_domain::messages::event::Event;
 use escapement_service::notifications::{Phase, Subject};
 
 pub(crate) use self::coverage::shortfalls;

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::Event;
 use escapement_domain::schedule::calendar::{Calendar, Window};
-use escapement_domain::timestamp::Timestamp;
 use escapement_service::notifications::Subject;
 
 use crate::evidence::Evidence;

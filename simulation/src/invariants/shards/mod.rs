@@ -7,10 +7,10 @@ mod stitching;
 
 use std::collections::BTreeMap;
 
-use escapement_domain::event::Event;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::shard::{ShardEvent, ShardFact, original_of};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::tenants::shard::{ShardEvent, ShardFact, original_of};
 
 pub(crate) use self::stitching::stitch_notifications;
 use self::stitching::{MergedLog, owner, stitch};

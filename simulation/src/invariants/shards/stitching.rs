@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Holder;
-use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::shard::original_of;
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::executions::state::Holder;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::tenants::shard::original_of;
 
 use crate::evidence::{Attempt, Counts, Evidence};
 use crate::notifications::{NotificationEvidence, Receipt};

@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use escapement_domain::event::Event;
-use escapement_domain::execution::binding::StartOptions;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::inputs::StartOptions;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
 
 use crate::evidence::Violation;
 use crate::invariants::workflows::{Checked, ensure};

@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::bulk_operation::{BulkAction, BulkEvent, BulkOperation};
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::bulk_operation::{BulkAction, BulkEvent, BulkOperation};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
 
 use crate::evidence::Violation;
 use crate::invariants::workflows::{Checked, ensure};

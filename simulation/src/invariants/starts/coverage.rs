@@ -1,9 +1,9 @@
 //! The cases that a simulation of starts must contain to be conclusive.
 
-use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{Event, SkipReason};
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
 
 use crate::evidence::Evidence;
 use crate::invariants::task_model::TaskModels;

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
 
 use crate::evidence::Evidence;
 use crate::invariants::task_model::TaskModels;

@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::event::{Event, GiveUpCause, RequeueCause, SkipReason};
-use escapement_domain::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::{Event, GiveUpCause, RequeueCause, SkipReason};
+use escapement_domain::messages::record::Record;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::WorkflowEvent;
 
 use crate::evidence::{ClientRequest, Evidence};
 use crate::invariants::effects::settles_job;

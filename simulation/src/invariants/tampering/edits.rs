@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::event::{Event, PlacementEvent, RequeueCause};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::replica::placement::ConcurrencyLimit;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{Event, PlacementEvent, RequeueCause};
+use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::sealed::Sealed;
 
 use crate::evidence::{Attempt, ClientRequest, ClientResponse, Ended, Evidence, Operation, OperationOutcome};
 use crate::world::external_workers::EXTERNAL_NODE;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::loan::{LoanEvent, LoanFact};
-use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::loan::{LoanEvent, LoanFact};
+use escapement_domain::messages::event::{Event, SkipReason};
 
 use super::edits::{alter, drop_all, drop_where, duplicate_where};
 use super::{Alteration, GOOD_RUNS};

@@ -1,10 +1,10 @@
 //! Alterations for the invariants whose workload is not in the profile `calm`.
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::event::{Event, RequeueCause};
-use escapement_domain::execution::state::Holder;
-use escapement_domain::record::Record;
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::executions::state::Holder;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::messages::event::{Event, RequeueCause};
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_service::problems::ProblemKind;
 
 use super::edits::{alter, drop_all, duplicate_where, later};

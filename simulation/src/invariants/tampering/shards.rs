@@ -1,8 +1,8 @@
 //! Alterations for the invariants of moves, and for those that must see the second cluster through the stitching.
 
-use escapement_domain::event::Event;
-use escapement_domain::record::{Hash, Record};
-use escapement_domain::shard::ShardFact;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::tenants::shard::ShardFact;
 
 use super::Alteration;
 use super::edits::{alter, drop_all, is_due};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use escapement_domain::codec::Since;
-use escapement_domain::event::{Event, GiveUpCause, PlacementEvent, ReleaseCause, RequeueCause};
-use escapement_domain::record::Record;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::event::{Event, GiveUpCause, PlacementEvent, ReleaseCause, RequeueCause};
+use escapement_domain::messages::record::Record;
 
 use super::Alteration;
 use super::edits::{alter, drop_all, duplicate_where, is_limit, later, set_capacity, stopped};

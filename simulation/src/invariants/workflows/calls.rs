@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::task::rules::SchedulingRules;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 
 use super::{Checked, ensure};
 use crate::invariants::opened_rules::OpenedRules;

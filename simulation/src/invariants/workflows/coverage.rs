@@ -1,8 +1,8 @@
 //! The cases that a simulation of workflows must contain to be conclusive.
 
-use escapement_domain::event::{Event, PlacementEvent, SkipReason};
-use escapement_domain::execution::state::{Holder, Occurrence};
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::executions::state::{Holder, Occurrence};
+use escapement_domain::messages::event::{Event, PlacementEvent, SkipReason};
+use escapement_domain::workflows::WorkflowEvent;
 
 use crate::evidence::Evidence;
 

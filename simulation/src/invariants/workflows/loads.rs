@@ -6,14 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::event::Event;
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::start::StartEvent;
-use escapement_domain::task::parameters::by_name;
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::inputs::ExecutionInputs;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::Event;
+use escapement_domain::starts::StartEvent;
+use escapement_domain::tasks::parameters::by_name;
+use escapement_domain::tasks::sealed::Sealed;
 
 use super::{Checked, ensure};
 use crate::definitions::FILTER_FIELD;

@@ -26,14 +26,14 @@ mod test_history;
 
 use std::collections::BTreeMap;
 
-use escapement_domain::event::{Event, SkipReason};
-use escapement_domain::execution::failure::FailureClass;
-use escapement_domain::execution::state::{CancelCause, Holder, Occurrence, Status};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::record::Record;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::WorkflowEvent;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::failure::FailureClass;
+use escapement_domain::executions::state::{CancelCause, Holder, Occurrence, Status};
+use escapement_domain::messages::event::{Event, SkipReason};
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::WorkflowEvent;
 
 pub(crate) use self::coverage::shortfalls;
 use self::model::{Expected, RunModel};

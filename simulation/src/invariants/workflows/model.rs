@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::event::SkipReason;
-use escapement_domain::execution::state::{CancelCause, Status};
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::json::Json;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::parameters::by_name;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
-use escapement_domain::workflow::{Axis, RetryFrom, Step, When};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::json::Json;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::{CancelCause, Status};
+use escapement_domain::messages::event::SkipReason;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::parameters::by_name;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::workflows::{Axis, RetryFrom, Step, When};
 
 /// One run, over all of its retries.
 pub(super) struct RunModel {

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::capability::Capability;
-use escapement_domain::event::{Event, PlacementEvent, SkipReason};
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::task::definition::Overlap;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::event::{Event, PlacementEvent, SkipReason};
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::definition::Overlap;
 
 use super::{Checked, ensure};
 use crate::invariants::opened_rules::OpenedRules;

@@ -1,10 +1,10 @@
 //! *shards-agree*: the succeeded shards of a combination have divided the same list by the same durations, in all their attempts.
 
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::record::Hash;
-use escapement_domain::workflow::split::RECEIPT_PATH;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::workflows::split::RECEIPT_PATH;
 
 use super::{Checked, Checker, ensure};
 

@@ -16,11 +16,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use escapement_actors::agent::{self, AgentDependencies, LoanStore as _, Supervisors as _};
-use escapement_domain::agent::{AgentId, AgentReport, Labels, SCRIPTS_FACT};
-use escapement_domain::command::{Idempotency, Programs, WorkerCapabilities};
-use escapement_domain::record::Hash;
-use escapement_domain::task::state::PauseTerms;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::hosts::{AgentId, AgentReport, Labels, SCRIPTS_FACT};
+use escapement_domain::messages::command::{Idempotency, Programs, WorkerCapabilities};
+use escapement_domain::messages::record::Hash;
+use escapement_domain::tasks::state::PauseTerms;
 use escapement_service::agents::gateway::JoinRequest;
 use escapement_service::agents::input::JoinTokenInput;
 use escapement_service::{Caller, Service, ServiceError};

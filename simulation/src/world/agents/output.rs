@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 
 use escapement_actors::output::LineStream;
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::protocol::AttemptId;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::protocol::AttemptId;
+use escapement_domain::messages::event::Event;
 use escapement_service::executions::service::LogQuery;
 use futures::FutureExt;
 

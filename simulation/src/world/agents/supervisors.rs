@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use escapement_actors::agent::{LoanStore, LocalAttempt, Supervisors};
 use escapement_actors::ports::Clock as _;
-use escapement_domain::agent::protocol::{
+use escapement_domain::base::identifier::{NodeId, TaskId, TenantId};
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::failure::Failure;
+use escapement_domain::hosts::protocol::{
     AttemptId, Chunk, EncodedOrder, MESSAGE_BYTES_MAX, Order, Position, Stream,
 };
-use escapement_domain::agent::{AgentEnd, reboot};
-use escapement_domain::codec;
-use escapement_domain::command::{AttemptOutcome, AttemptResult};
-use escapement_domain::execution::failure::Failure;
-use escapement_domain::identifier::{NodeId, TaskId, TenantId};
-use escapement_domain::task::sealed::Sealed;
+use escapement_domain::hosts::{AgentEnd, reboot};
+use escapement_domain::messages::command::{AttemptOutcome, AttemptResult};
+use escapement_domain::tasks::sealed::Sealed;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::codec::Since;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
-use escapement_domain::task::definition::{Definition, Overlap};
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::Span;
+use escapement_domain::tasks::definition::{Definition, Overlap};
+use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json;
 use escapement_service::notifications::input;
 use futures::FutureExt;

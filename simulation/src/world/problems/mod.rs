@@ -9,11 +9,11 @@ mod tasks;
 
 use std::rc::Rc;
 
-use escapement_domain::command::OccurrenceOverride;
-use escapement_domain::execution::state::Execution;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::task::state::{PauseTerms, Phase};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Execution;
+use escapement_domain::messages::command::OccurrenceOverride;
+use escapement_domain::tasks::state::{PauseTerms, Phase};
 use escapement_service::schedules::occurrence_input::BackfillRange;
 use escapement_service::{Service, ServiceError};
 use futures::FutureExt;

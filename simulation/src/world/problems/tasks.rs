@@ -1,15 +1,15 @@
 //! The tasks of the profile `problems`. All of them are first due at the same time.
 
-use escapement_documents::tasks::ValidatedTask;
-use escapement_domain::agent::{Hosts, IfOffline, RunOn};
-use escapement_domain::command::Idempotency;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::{Definition, Misfire, MisfirePolicy, Overlap};
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::{Step, StepWork};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::hosts::{Hosts, IfOffline, RunOn};
+use escapement_domain::messages::command::Idempotency;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy, Overlap};
+use escapement_domain::tasks::trigger::Trigger;
+use escapement_domain::workflows::{Step, StepWork};
 use escapement_service::Caller;
+use escapement_task_files::tasks::ValidatedTask;
 
 use super::{HOSTS, PERIOD};
 use crate::hosts::named;

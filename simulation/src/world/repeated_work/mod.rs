@@ -9,11 +9,11 @@ mod tasks;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::ledger::Day;
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::ledger::Day;
 use escapement_service::ServiceError;
 use futures::FutureExt;
 use futures::future::join_all;

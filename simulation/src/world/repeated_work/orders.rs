@@ -2,10 +2,9 @@
 
 use std::rc::Rc;
 
-use escapement_documents::tasks::ValidatedTask;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::ledger::Day;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::monitoring::ledger::Day;
 use escapement_formats::json::{self, Node, read};
 use escapement_service::dates::RerunRequest;
 use escapement_service::executions::corrections::RetryCorrection;
@@ -13,6 +12,7 @@ use escapement_service::monitors::PingReport;
 use escapement_service::schedules::occurrence_input::{BackfillRange, RangeEnd};
 use escapement_service::workflows::publication_input::Publication;
 use escapement_service::{Caller, Service, ServiceError, Signal};
+use escapement_task_files::tasks::ValidatedTask;
 
 use super::tasks::{EVENT, SHOP, Tasks};
 use crate::world::batches::with_dates;

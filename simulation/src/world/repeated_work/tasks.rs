@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::ledger::Day;
-use escapement_domain::monitor::QUEUE;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::monitoring::ledger::Day;
+use escapement_domain::monitoring::monitor::QUEUE;
 use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Days};
 use escapement_domain::schedule::{BusinessDays, Roll};
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::{Definition, Overlap};
-use escapement_domain::task::parameters::Parameter;
-use escapement_domain::task::trigger::{AfterCondition, Dst, Syntax, Trigger, TriggerOptions};
-use escapement_domain::timestamp::{Span, Timestamp};
-use escapement_domain::workflow::{Call, Step, StepWork, Wait};
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::{Definition, Overlap};
+use escapement_domain::tasks::parameters::Parameter;
+use escapement_domain::tasks::trigger::{AfterCondition, Dst, Syntax, Trigger, TriggerOptions};
+use escapement_domain::workflows::{Call, Step, StepWork, Wait};
 use escapement_service::Service;
 use futures::FutureExt;
 

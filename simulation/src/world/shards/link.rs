@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::record::Hash;
+use escapement_domain::messages::record::Hash;
 use escapement_service::Service;
 use escapement_service::shards::{ShardLink, ShardSettings};
 use futures::FutureExt;

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use escapement_domain::identifier::NodeId;
+use escapement_domain::base::identifier::NodeId;
 use escapement_service::shards::ShardLink;
 use futures::future::join_all;
 use tokio::sync::Notify;

@@ -5,8 +5,8 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
-use escapement_domain::identifier::{NodeId, TenantId};
-use escapement_domain::shard::Location;
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::tenants::shard::Location;
 use escapement_service::Service;
 use escapement_service::shards::{RequestEffects, Stay};
 use futures::FutureExt;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::{BusinessSchedule, Roll};
-use crate::day::{DAY_MILLIS, Day};
+use crate::base::day::{DAY_MILLIS, Day};
 use crate::schedule::open_days::{DayIndex, MOVE_DAYS_MAX};
 
 /// The days with occurrences that one search examines. More than the longest moves in both directions.

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::schedule::calendar::CalendarMode;
 use crate::schedule::open_days::DayIndex;
-use crate::task::trigger::{Dst, Syntax};
+use crate::tasks::trigger::{Dst, Syntax};
 
 const HOUR: i64 = 3_600_000;
 

@@ -4,9 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::{DAY_MINUTES, DatedWindow, Days, NamedDays, Window};
-use crate::limits::DAY_NAME_BYTES_MAX;
+use crate::base::limits::DAY_NAME_BYTES_MAX;
+use crate::base::timestamp::Timestamp;
 use crate::schedule::civil::{date_of, day_number, days_in_month};
-use crate::timestamp::Timestamp;
 
 const WEEK_MINUTES: u16 = 7 * DAY_MINUTES;
 const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];

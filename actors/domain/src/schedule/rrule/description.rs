@@ -6,7 +6,7 @@ use super::parts::{Frequency, Parts, Until, Weekday};
 use super::pattern::Pattern;
 use super::source::Source;
 use super::times::{TimesOfDay, bits};
-use crate::collecting::SharedSort as _;
+use crate::base::collecting::SharedSort as _;
 use crate::schedule::civil::DAY_SECONDS;
 use crate::schedule::description::{MONTHS, ORDINALS, TIMES_MAX, WEEKDAYS, joined};
 use crate::schedule::timezone;

@@ -25,8 +25,8 @@ use super::civil::DAY_SECONDS;
 use super::error::ScheduleFieldError;
 use super::evaluation::{self, ClockRules, LocalTimes};
 use super::zone::Zone;
-use crate::task::trigger::{Dst, Fold, Gap};
-use crate::timestamp::Timestamp;
+use crate::base::timestamp::Timestamp;
+use crate::tasks::trigger::{Dst, Fold, Gap};
 
 /// The maximum length of a rule with all its lines: about a thousand dates.
 pub const RULE_BYTES_MAX: usize = 16 * 1_024;

@@ -1,7 +1,7 @@
 //! Handlers for alert rules.
 
 use actix_web::HttpResponse;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
 use escapement_responses::List;
 use escapement_responses::alerts::{Alert, AlertTrial};
 use escapement_service::alerts::input::{AlertDefinition, alert_rule};

@@ -3,7 +3,7 @@
 use actix_web::web::Bytes;
 use actix_web::{Error, HttpResponse};
 use escapement_audit::json::AuditEvent;
-use escapement_domain::record::Record;
+use escapement_domain::messages::record::Record;
 use escapement_responses::audit::event::{Event, ServerSentEvent};
 use escapement_service::tasks::redaction::conceal_event;
 use escapement_service::{EventFeed, FeedFilter};

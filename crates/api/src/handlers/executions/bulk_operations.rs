@@ -1,8 +1,8 @@
 //! Handlers for bulk retries and cancellations.
 
 use actix_web::HttpResponse;
-use escapement_domain::bulk_operation::{self as domain, BulkAction, Refusal};
-use escapement_domain::identifier::{CommandId, ExecutionId};
+use escapement_domain::base::identifier::{CommandId, ExecutionId};
+use escapement_domain::executions::bulk_operation::{self as domain, BulkAction, Refusal};
 use escapement_formats::json::{Shape, read};
 use escapement_responses::List;
 use escapement_responses::bulk_operations::{BulkOperation, BulkOutcomes};

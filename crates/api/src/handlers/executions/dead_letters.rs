@@ -1,8 +1,8 @@
 //! Handlers for dead letters: executions that failed permanently.
 
 use actix_web::HttpResponse;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::state::Status;
 use escapement_responses::List;
 use escapement_responses::executions::{DeadLettersRetried, Execution, NotRetried};
 use escapement_service::ServiceError;

@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use actix_web::http::header::LOCATION;
 use actix_web::{HttpRequest, HttpResponse, web};
-use escapement_domain::execution::state::Status as DomainStatus;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::executions::state::Status as DomainStatus;
 use escapement_formats::json::{Field, Node, Shape, ValidationErrors, read};
 use escapement_responses::List;
 use escapement_responses::audit::event::ServerSentEvent;

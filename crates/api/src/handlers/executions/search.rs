@@ -1,8 +1,8 @@
 //! Handlers that count executions: by a filter, and by the cause of their failure.
 
 use actix_web::HttpResponse;
-use escapement_domain::execution::filter::ExecutionFilter;
-use escapement_domain::execution::state::Status;
+use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::Status;
 use escapement_formats::json::unknown_name_error;
 use escapement_responses::failure_groups::{ExecutionCount, FailureGroups};
 

@@ -1,7 +1,7 @@
 //! Handlers for pools and concurrency limits.
 
 use actix_web::HttpResponse;
-use escapement_domain::replica::placement::ConcurrencyLimit;
+use escapement_domain::placement::ConcurrencyLimit;
 use escapement_formats::json::read;
 use escapement_responses::List;
 use escapement_responses::limits::gate::{Limit, Pool, PoolCapacity};

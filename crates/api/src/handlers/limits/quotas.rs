@@ -1,7 +1,7 @@
 //! Handlers for tenant quotas and memory limits.
 
 use actix_web::HttpResponse;
-use escapement_domain::quota::Quota as Bounds;
+use escapement_domain::tenants::quota::Quota as Bounds;
 use escapement_responses::List;
 use escapement_responses::limits::memory::MemoryStatus;
 use escapement_responses::limits::quota::Quota;

@@ -5,9 +5,9 @@ pub(crate) mod ping_keys;
 pub(crate) mod pings;
 
 use actix_web::HttpResponse;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::monitor::MonitorState;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::monitoring::monitor::MonitorState;
 use escapement_responses::List;
 use escapement_responses::monitors::Monitor;
 
@@ -34,7 +34,7 @@ type HandlerResult = Result<HttpResponse, Problem>;
 pub(crate) async fn list(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
-    let state = parameters.choice("state", MonitorState::WORDS);
+    let state = parameters.choice("state", MonitorState::NAMES);
     let listing = Listing::new("monitors", caller.tenant()).filtered(state.map_or("", MonitorState::word));
     let from = parameters.cursor(|cursor| listing.position(cursor)).map_or(0, u128::from_be_bytes);
     let limit = parameters.limit();

@@ -8,7 +8,7 @@ use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::http::header::ACCESS_CONTROL_ALLOW_ORIGIN;
 use actix_web::web::Payload;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
 use escapement_service::monitors::{PING_BODY_BYTES_MAX, PingReport, TENANT_KEY_LENGTH, ping_caller};
 use escapement_service::{ServiceError, Signal};
 

@@ -3,9 +3,9 @@
 pub(crate) mod statistics;
 
 use actix_web::HttpResponse;
-use escapement_documents::tasks::REPORT_PERIODS;
 use escapement_formats::duration;
 use escapement_service::reports::{Report, ReportQuery};
+use escapement_task_files::tasks::REPORT_PERIODS;
 
 use crate::openapi::parameters::ReadConsistency;
 use crate::problem::Problem;

@@ -1,8 +1,8 @@
 //! Atomic changes to several tasks.
 
 use actix_web::HttpResponse;
-use escapement_domain::limits::BULK_TASKS_MAX;
-use escapement_domain::response::Rejection;
+use escapement_domain::base::limits::BULK_TASKS_MAX;
+use escapement_domain::messages::response::Rejection;
 use escapement_responses::tasks::apply::TaskChangesResult;
 use escapement_service::{TaskChangeError, TaskChanges};
 

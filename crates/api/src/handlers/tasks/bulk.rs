@@ -1,11 +1,11 @@
 //! Bulk task creation.
 
 use actix_web::HttpResponse;
-use escapement_documents::tasks::TaskDefinition;
-use escapement_domain::limits::BULK_TASKS_MAX;
+use escapement_domain::base::limits::BULK_TASKS_MAX;
 use escapement_formats::json::{Node, ValidationError, ValidationErrors};
 use escapement_responses::tasks::bulk::{BulkItemResult, BulkResult};
 use escapement_service::{BulkOutcome, ServiceError};
+use escapement_task_files::tasks::TaskDefinition;
 use tokio::task::yield_now;
 
 use super::batch;

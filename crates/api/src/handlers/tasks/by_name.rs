@@ -1,13 +1,13 @@
 //! Handlers that address tasks by name.
 
 use actix_web::HttpResponse;
-use escapement_documents::tasks::{BulkRunRequest, RunRequest, TaskDefinition};
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
 use escapement_formats::json::{self, Node, Shape};
 use escapement_responses::executions::Execution;
 use escapement_responses::tasks::task::{Task, TaskPlan};
 use escapement_responses::workers::StartedExecutions;
 use escapement_service::Caller;
+use escapement_task_files::tasks::{BulkRunRequest, RunRequest, TaskDefinition};
 use serde_json::Value;
 
 use super::{HandlerResult, expected_version, read_response, task_response};

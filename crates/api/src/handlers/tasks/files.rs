@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Payload;
-use escapement_domain::task::parameter_kinds::FILE_BYTES_MAX;
+use escapement_domain::tasks::parameter_kinds::FILE_BYTES_MAX;
 use escapement_responses::tasks::uploaded_file::UploadedFile;
 use escapement_service::limits::reservations::UploadSize;
 use escapement_service::tasks::uploads::file_too_large;

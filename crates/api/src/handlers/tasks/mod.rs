@@ -13,11 +13,10 @@ use actix_web::HttpResponse;
 use actix_web::error::JsonPayloadError;
 use actix_web::http::header::{ContentType, ETAG, LOCATION};
 use escapement_audit::json::AuditEvent;
-use escapement_documents::tasks::{self, BulkRunRequest, RunRequest, State, TaskDefinition};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::WorkKind;
-use escapement_domain::task::state::PauseTerms;
-use escapement_domain::words::Words as _;
+use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::tasks::definition::WorkKind;
+use escapement_domain::tasks::state::PauseTerms;
 use escapement_responses::List;
 use escapement_responses::audit::event::Event;
 use escapement_responses::executions::Execution;
@@ -29,6 +28,7 @@ use escapement_service::schedules::occurrence_input::{PauseBody, pause_request};
 use escapement_service::tasks::Occasion;
 use escapement_service::tasks::redaction::conceal_event;
 use escapement_service::{Caller, TaskFilter, TaskState, TaskView};
+use escapement_task_files::tasks::{self, BulkRunRequest, RunRequest, State, TaskDefinition};
 
 use super::executions::summarized_response;
 use crate::cursor::Listing;
@@ -134,8 +134,8 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     let limit = parameters.limit();
     let filter = TaskFilter {
-        state: parameters.choice("state", TaskState::WORDS),
-        kind: parameters.choice("kind", WorkKind::WORDS),
+        state: parameters.choice("state", TaskState::NAMES),
+        kind: parameters.choice("kind", WorkKind::NAMES),
         label: parameters.label(),
         name: parameters.text("name"),
         id: parameters.text("id"),

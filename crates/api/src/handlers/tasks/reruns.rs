@@ -1,9 +1,9 @@
 //! The handler for the rerun of a date.
 
 use actix_web::HttpResponse;
-use escapement_domain::by_date::RERUN_TASKS_MAX;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::ledger::Day;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::dependencies::by_date::RERUN_TASKS_MAX;
+use escapement_domain::monitoring::ledger::Day;
 use escapement_formats::json::{Field, ValidationErrors, read, request_body};
 use escapement_responses::ledger::rerun::Rerun;
 use escapement_service::dates::RerunRequest;

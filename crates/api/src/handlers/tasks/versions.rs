@@ -1,13 +1,13 @@
 //! Handlers for the versions of a task's definition.
 
 use actix_web::HttpResponse;
-use escapement_documents::tasks::definition_json;
 use escapement_formats::json;
 use escapement_responses::List;
 use escapement_responses::tasks::task::Task;
 use escapement_responses::tasks::version::{Rollback, TaskVersion};
 use escapement_service::tasks::Occasion;
 use escapement_service::{Caller, DefinitionVersion};
+use escapement_task_files::tasks::definition_json;
 
 use super::{HandlerResult, expected_version, task_response};
 use crate::cursor::Listing;

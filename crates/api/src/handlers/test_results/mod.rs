@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use actix_web::http::header::CONTENT_DISPOSITION;
-use escapement_domain::execution::cause::Cause;
+use escapement_domain::executions::cause::Cause;
 use escapement_responses::test_results::{FlakyTests, TestCase, TestHistory, TestResults, TestStatus};
 use escapement_responses::test_trend::{TestGroup, TestSummary, TestTrend};
 use escapement_service::Caller;

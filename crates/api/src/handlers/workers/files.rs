@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use actix_web::dev::Payload;
 use actix_web::http::header::HeaderMap;
 use actix_web::web::{self, Bytes};
-use escapement_domain::command::AttemptOutcome;
+use escapement_domain::messages::command::AttemptOutcome;
 use escapement_executor::LeaseToken;
 use escapement_formats::json::{self, ValidationError, shown};
 use escapement_responses::executions::Execution;

@@ -2,9 +2,9 @@
 //! asynchronously.
 
 use actix_web::HttpResponse;
-use escapement_domain::command::AttemptOutcome;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::command::AttemptOutcome;
 use escapement_executor::LeaseToken;
 use escapement_formats::json::{Node, ValidationError};
 use escapement_responses::List;

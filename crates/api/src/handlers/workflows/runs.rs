@@ -2,8 +2,8 @@
 
 use actix_web::HttpResponse;
 use actix_web::http::header::LOCATION;
-use escapement_domain::execution::state::Status as DomainStatus;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::state::Status as DomainStatus;
 use escapement_formats::json::{Shape, read, shown};
 use escapement_responses::List;
 use escapement_responses::executions::Status;

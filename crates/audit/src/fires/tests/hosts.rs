@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use escapement_domain::codec::Since;
-use escapement_domain::event::AttemptEnded;
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::workflow::{Matrix, WorkflowEvent};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::inputs::ExecutionInputs;
+use escapement_domain::messages::event::AttemptEnded;
+use escapement_domain::workflows::{Matrix, WorkflowEvent};
 
 use super::*;
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::loan::{Lent, LentDecision, LoanEvent, LoanFact};
-use escapement_domain::codec::Since;
-use escapement_domain::event::RequeueCause;
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::execution::state::Holder;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::inputs::ExecutionInputs;
+use escapement_domain::executions::state::Holder;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::loan::{Lent, LentDecision, LoanEvent, LoanFact};
+use escapement_domain::messages::event::RequeueCause;
 
 use super::*;
 

@@ -1,9 +1,9 @@
 //! Reconciliation of the timers that are due in minutes 10 to 20.
 
-use escapement_domain::codec::Since;
-use escapement_domain::execution::binding::ExecutionInputs;
-use escapement_domain::task::state::PauseTerms;
-use escapement_domain::timer::{TimerEvent, TimerId, TimerOrigin};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::inputs::ExecutionInputs;
+use escapement_domain::tasks::state::PauseTerms;
+use escapement_domain::timers::{TimerEvent, TimerId, TimerOrigin};
 
 use super::*;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use escapement_documents::tasks::{lift_finally, minimal_fields};
-use escapement_domain::task::parameter_kinds::MASK;
+use escapement_domain::tasks::parameter_kinds::MASK;
 use escapement_formats::yaml;
 use escapement_security::masking::mask_document;
+use escapement_task_files::tasks::{lift_finally, minimal_fields};
 use serde_json::{Value, json};
 
 /// The line that follows a difference with masks.

@@ -16,12 +16,12 @@ use escapement_client::problem::Problem;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_documents::files::Origin;
-use escapement_documents::tasks::{BREAKING_CHANGE, Lint, Warning};
-use escapement_domain::change::GROUP_PREFIX;
-use escapement_domain::limits::BULK_TASKS_MAX;
+use escapement_domain::base::limits::BULK_TASKS_MAX;
+use escapement_domain::tasks::change::GROUP_PREFIX;
 use escapement_responses::OpenEnum;
 use escapement_responses::tasks::task::{self, TaskPlan};
+use escapement_task_files::files::Origin;
+use escapement_task_files::tasks::{BREAKING_CHANGE, Lint, Warning};
 use serde_json::{Value, json};
 
 use super::apply_lookup::{TaskIdCache, present};

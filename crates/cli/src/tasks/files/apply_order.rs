@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use escapement_client::failure::Failure;
-use escapement_documents::tasks::written::{TASK_POINTERS, after_pointer, awaited_tasks, change_steps};
 use escapement_formats::json::{escaped, nearest};
+use escapement_task_files::tasks::written::{TASK_POINTERS, after_pointer, awaited_tasks, change_steps};
 use serde_json::Value;
 
 use super::export_portability::{STEP_LISTS, predecessors};
@@ -89,7 +89,7 @@ pub(super) fn missing_task(manifest: &Manifest, other: &str, names: &BTreeSet<St
 
 #[cfg(test)]
 mod tests {
-    use escapement_documents::files::Origin;
+    use escapement_task_files::files::Origin;
     use serde_json::json;
 
     use super::*;

@@ -7,9 +7,9 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_documents::tasks::minimal_fields;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_formats::yaml;
+use escapement_task_files::tasks::minimal_fields;
 use serde_json::{Value, json};
 
 use super::action_difference::{action_difference, concealed, env_difference, mask_note};

@@ -9,10 +9,10 @@ use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_documents::tasks::written;
-use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
+use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
 use escapement_formats::json::escaped;
 use escapement_security::secrets_named;
+use escapement_task_files::tasks::written;
 use serde_json::Value;
 
 use super::apply::{AppliedChange, PlannedChange};

@@ -13,21 +13,21 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_documents::tasks::{
-    Lint, TaskNames, Warning, compile_without_cluster, date_errors, no_occurrence_error, predecessor_names,
-    relative_time_error, unfit_calendars,
-};
-use escapement_domain::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::record::Hash;
+use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::Hash;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::schedule::{DisplayedInstant, LocalClock};
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::plan::Timetable;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::plan::Timetable;
 use escapement_formats::json;
 use escapement_service::schedules::describe_definition;
 use escapement_service::tasks::{AnonymousHook, definition_warnings, relation_errors};
+use escapement_task_files::tasks::{
+    Lint, TaskNames, Warning, compile_without_cluster, date_errors, no_occurrence_error, predecessor_names,
+    relative_time_error, unfit_calendars,
+};
 use serde_json::{Value, json};
 
 use super::apply_order::sort_by_dependency;

@@ -9,11 +9,11 @@ use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
-use escapement_documents::tasks::{self, lift_finally, minimal_fields};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
 use escapement_responses::tasks::task::TaskPlan;
 use escapement_security::secrets_named;
+use escapement_task_files::tasks::{self, lift_finally, minimal_fields};
 use serde_json::{Value, json};
 
 use super::export_portability::{caveats, make_explicit, predecessors, rename_predecessors};

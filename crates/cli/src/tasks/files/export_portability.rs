@@ -1,9 +1,11 @@
 //! Translates the parts of a task that depend on its cluster: the ids of its predecessors, its creation time,
 //! and whether it has finished. `export` makes them explicit, and `apply` reverses that.
 
-pub(crate) use escapement_documents::tasks::written::{STEP_LISTS, change_steps, steps_of};
-use escapement_documents::tasks::written::{after_pointer, awaited_tasks, rename_task_of_step, task_of_step};
 use escapement_formats::json::escaped;
+pub(crate) use escapement_task_files::tasks::written::{STEP_LISTS, change_steps, steps_of};
+use escapement_task_files::tasks::written::{
+    after_pointer, awaited_tasks, rename_task_of_step, task_of_step,
+};
 use serde_json::{Value, json};
 
 /// Fields that only apply to a task that fires by itself.

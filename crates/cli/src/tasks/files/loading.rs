@@ -12,10 +12,10 @@ use clap::Args;
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::system;
-use escapement_documents::files::{Environment, FileError, Reader, SourceFile};
-use escapement_documents::tasks::{Warning, errors_beside};
-use escapement_domain::ledger::Day;
+use escapement_domain::monitoring::ledger::Day;
 use escapement_formats::text;
+use escapement_task_files::files::{Environment, FileError, Reader, SourceFile};
+use escapement_task_files::tasks::{Warning, errors_beside};
 
 use super::export_portability::fit_to_cluster;
 use super::manifest::{Definitions, Manifest};

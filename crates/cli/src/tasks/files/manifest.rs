@@ -7,10 +7,10 @@ use escapement_client::failure::Failure;
 use escapement_client::problem::Problem;
 use escapement_client::screen::Screen;
 use escapement_client::table::visible;
-use escapement_documents::files::{Origin, hint, split_pointer, text_about};
-use escapement_documents::tasks::{Warning, written_pointer};
-use escapement_domain::collecting::SharedSort as _;
+use escapement_domain::base::collecting::SharedSort as _;
 use escapement_formats::json;
+use escapement_task_files::files::{Origin, hint, split_pointer, text_about};
+use escapement_task_files::tasks::{Warning, written_pointer};
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 use serde_json::{Value, json};
 
@@ -166,7 +166,7 @@ fn ordered(definition: &Value) -> Ordered<'_, OrderedField<'_>> {
     for (name, value) in definition.as_object().into_iter().flatten() {
         let field = match value.as_object().filter(|_| name == "steps") {
             Some(steps) => {
-                let names = escapement_documents::tasks::minimal_steps(definition).into_iter();
+                let names = escapement_task_files::tasks::minimal_steps(definition).into_iter();
                 let steps = names.filter_map(|(name, _)| steps.get_key_value(&name));
                 OrderedField::Steps(Ordered(steps.map(|(name, step)| (name.as_str(), step)).collect()))
             }

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use escapement_documents::tasks::{
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::tasks::definition::Definition;
+use escapement_formats::json;
+use escapement_task_files::tasks::{
     TaskNames, complete_successor, definition_json, predecessor_names, validate_without_cluster, zone_of,
 };
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::timestamp::Timestamp;
-use escapement_formats::json;
 use serde_json::Value;
 
 use super::apply_order::sort_by_dependency;

@@ -10,15 +10,15 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_documents::tasks::{
-    TaskNames, definition_json, predecessor_names, validate_without_cluster, written, written_pointer,
-};
-use escapement_domain::collecting::SharedSort as _;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::TaskId;
 use escapement_domain::expression::Expression;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::task::definition::Definition;
+use escapement_domain::tasks::definition::Definition;
 use escapement_formats::json;
 use escapement_service::tasks::definition_warnings;
+use escapement_task_files::tasks::{
+    TaskNames, definition_json, predecessor_names, validate_without_cluster, written, written_pointer,
+};
 use serde_json::{Value, json};
 
 use crate::tasks::files::apply_order::sort_by_dependency;

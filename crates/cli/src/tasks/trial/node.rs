@@ -10,8 +10,8 @@ use escapement_actors::ports::OutputChunk;
 use escapement_client::client::Client;
 use escapement_client::connection::{Connection, parse_address};
 use escapement_client::failure::Failure;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Starts a node. If a time is given, its clock shows that time until it is resumed.

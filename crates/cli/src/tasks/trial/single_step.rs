@@ -11,7 +11,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
 use escapement_domain::expression::Expression;
-use escapement_domain::workflow::Plan;
+use escapement_domain::workflows::Plan;
 use escapement_formats::json::suggestion;
 use escapement_responses::executions::Status;
 use serde_json::{Value, json};

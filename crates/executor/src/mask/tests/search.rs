@@ -1,6 +1,6 @@
 //! The search for secrets in files.
 
-use escapement_domain::task::action::{Action, ProcessAction};
+use escapement_domain::tasks::action::{Action, ProcessAction};
 
 use super::*;
 

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use escapement_actors::ports::ArtifactWriter;
-use escapement_domain::execution::artifact::Artifact;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::record::Hash;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::executions::artifact::Artifact;
+use escapement_domain::messages::record::Hash;
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 
@@ -310,7 +310,7 @@ async fn a_file_that_cannot_be_kept_fails_a_successful_program() {
         let finished = Scenario::new().run(keeping(&["*"], script)).await;
         assert!(error_of(&finished).contains(error), "{script}: {:?}", finished.end);
         assert_eq!(finished.artifacts.len(), kept, "{script}");
-        assert!(escapement_domain::execution::artifact::fits(&finished.artifacts));
+        assert!(escapement_domain::executions::artifact::fits(&finished.artifacts));
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::io::Write as _;
 
-use escapement_domain::codec::Since;
-use escapement_domain::task::script::{InterpreterSource, Script};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::tasks::script::{InterpreterSource, Script};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::*;

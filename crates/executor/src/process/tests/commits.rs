@@ -1,6 +1,6 @@
 //! Steps that are repeated after they have made a commit.
 
-use escapement_domain::task::script::{InterpreterSource, Script};
+use escapement_domain::tasks::script::{InterpreterSource, Script};
 
 use super::renames::run_action;
 use super::*;

@@ -1,7 +1,7 @@
 //! Containers, with real guardians: against a mock engine, and against Podman in a directory of its own.
 
-use escapement_domain::task::action::{ContainerAction, Mount, Pull};
-use escapement_domain::task::script::{InterpreterSource, Script};
+use escapement_domain::tasks::action::{ContainerAction, Mount, Pull};
+use escapement_domain::tasks::script::{InterpreterSource, Script};
 use serde_json::{Value, json};
 
 use super::*;
@@ -103,8 +103,10 @@ fn start(
     rules.files.workspaces = Some(host.join("workspaces"));
     let executor = ProcessExecutor::new(rules, host.join("work"), launcher, clock()).unwrap();
     executor.use_exchange(Arc::new(super::artifacts::MemoryExchange::default()));
-    let mut order =
-        AttemptOrder { timeout, ..order(Action::Container(action, escapement_domain::codec::Since)) };
+    let mut order = AttemptOrder {
+        timeout,
+        ..order(Action::Container(action, escapement_domain::encoding::codec::Since))
+    };
     // The file of a token is named after its attempt, so the cleanup of a parallel test would remove it.
     order.fencing_token += u64::from(order.action.workspace().is_some());
     let secrets = SecretUse { mask: Mask::of(["hunter2"]), is_present: true, ..SecretUse::default() };
@@ -143,7 +145,7 @@ async fn git_in_a_container_gets_a_token_that_the_engine_never_sees() {
     ));
     // Without a commit, a `finally` step checks nothing out.
     let run = json!({
-        "id": (1, order(Action::Container(action.clone(), escapement_domain::codec::Since)).execution),
+        "id": (1, order(Action::Container(action.clone(), escapement_domain::encoding::codec::Since)).execution),
         "is_finally": true, "is_successful": false, "step": 1, "succeeded": [], "remedy": "",
     });
     action.setup.change(|setup| {

@@ -1,7 +1,7 @@
 //! Scripts under real interpreters.
 
-use escapement_domain::replica::chains::AttemptValues;
-use escapement_domain::task::script::{InterpreterSource, Script};
+use escapement_domain::dependencies::rules::chains::AttemptValues;
+use escapement_domain::tasks::script::{InterpreterSource, Script};
 
 use super::artifacts::Scenario;
 use super::*;

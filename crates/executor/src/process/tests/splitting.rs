@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::workflow::split::{COUNT_VARIABLE, INDEX_VARIABLE};
+use escapement_domain::workflows::split::{COUNT_VARIABLE, INDEX_VARIABLE};
 
 use super::artifacts::{Scenario, error_of};
 use super::*;

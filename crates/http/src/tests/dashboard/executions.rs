@@ -1,7 +1,7 @@
 //! The pages of an execution and its log.
 
-use escapement_domain::command::{AttemptOutcome, Programs};
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::messages::command::{AttemptOutcome, Programs};
 use escapement_security::Role;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! What the audit page says about whom, and the facts beside a decision.
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role::{self, Admin, Viewer};
 use serde_json::{Value, json};
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use actix_web::http::Method;
 use escapement_actors::intent::Intent;
-use escapement_domain::agent::{AgentReport, AgentRequest, Labels};
-use escapement_domain::codec::Since;
-use escapement_domain::command::{Programs, Request, WorkerCapabilities};
-use escapement_domain::record::Hash;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::{AgentReport, AgentRequest, Labels};
+use escapement_domain::messages::command::{Programs, Request, WorkerCapabilities};
+use escapement_domain::messages::record::Hash;
 use escapement_security::Role::{self, Admin, Operator, Viewer};
 use escapement_service::testing::caller;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role::{Admin, Viewer};
 use escapement_service::notifications::DeliveryFailure;
 use serde_json::json;

@@ -1,9 +1,9 @@
 //! What was typed into the forms of runs, timers and tasks is stored, or refused.
 
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::timer::TimerRequest;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::timers::TimerRequest;
 use escapement_security::Role::Admin;
 use serde_json::{Value, json};
 

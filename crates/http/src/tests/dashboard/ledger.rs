@@ -3,10 +3,10 @@
 mod problems;
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role::{self, Admin, Viewer};
 use escapement_security::{CustomRole, Permission};
 use escapement_service::testing::NOW;

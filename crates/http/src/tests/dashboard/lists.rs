@@ -1,7 +1,7 @@
 //! The pages of the lists of tasks and executions, and the page of a task.
 
-use escapement_domain::command::Programs;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use escapement_service::TaskFilter;
 use escapement_service::tasks::survey::TaskOrder;

@@ -1,7 +1,7 @@
 //! A copy of a task is exact or is refused, and a mask is never stored.
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Pages stay under 100 KB with large contents, and lead to the parts that they leave out.
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role::Admin;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use actix_web::http::Method;
-use escapement_domain::command::Programs;
-use escapement_domain::identifier::ExecutionId;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::messages::command::Programs;
 use escapement_security::Role::Admin;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use actix_web::http::Method;
-use escapement_domain::agent::AgentRequest;
+use escapement_domain::hosts::AgentRequest;
 use escapement_security::Role;
 use serde_json::{Value, json};
 

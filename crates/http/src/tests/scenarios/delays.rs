@@ -1,10 +1,10 @@
 //! When an execution counts as started, and whom `why` blames for the time before.
 
-use escapement_domain::agent::AgentRequest;
-use escapement_domain::agent::instance::{Instance, InstanceReport, InstanceRequest};
-use escapement_domain::codec::Since;
-use escapement_domain::command::Request;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::AgentRequest;
+use escapement_domain::hosts::instance::{Instance, InstanceReport, InstanceRequest};
+use escapement_domain::messages::command::Request;
 
 use super::*;
 

@@ -46,11 +46,11 @@ mod workflows;
 use std::rc::Rc;
 
 use actix_web::rt::{System, SystemRunner};
-use escapement_domain::codec;
-use escapement_domain::command::{AttemptOutcome, LeaseEnd, Programs, Request};
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::replica::placement::BreakerState;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec;
+use escapement_domain::messages::command::{AttemptOutcome, LeaseEnd, Programs, Request};
+use escapement_domain::placement::BreakerState;
 use escapement_security::Role;
 use escapement_service::testing::{NOW, TestNode};
 use serde_json::{Value, json};

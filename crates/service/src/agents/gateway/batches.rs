@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use escapement_actors::intent::{AgentBatch, AgentBatchReply, SubmitError};
 use escapement_actors::ports::Leader;
-use escapement_domain::agent::{AgentId, AgentRequest, AttemptUpdate};
-use escapement_domain::codec;
-use escapement_domain::limits::{COMMAND_BYTES_MAX, RESULTS_PER_COMMAND_MAX};
+use escapement_domain::base::limits::{COMMAND_BYTES_MAX, RESULTS_PER_COMMAND_MAX};
+use escapement_domain::encoding::codec;
+use escapement_domain::hosts::{AgentId, AgentRequest, AttemptUpdate};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 /// Bytes of the updates in one command. The rest of the command needs far less than the difference.
@@ -152,7 +152,7 @@ pub(super) fn encoded_bytes(update: &AttemptUpdate) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::identifier::{ExecutionId, TenantId};
+    use escapement_domain::base::identifier::{ExecutionId, TenantId};
 
     use super::*;
 

@@ -1,17 +1,17 @@
 //! Validates what agents report, before any of it reaches the log.
 
-use escapement_domain::agent::instance::{InstanceReport, LENT_STARTS_MAX};
-use escapement_domain::agent::protocol::{AttemptReport, Position, UPLOAD_BYTES_MAX};
-use escapement_domain::agent::{AgentEnd, AgentReport};
-use escapement_domain::codec;
-use escapement_domain::command::{AttemptOutcome, AttemptResult};
-use escapement_domain::execution::artifact;
-use escapement_domain::execution::failure::Failure;
-use escapement_domain::limits::{
+use escapement_domain::base::limits::{
     ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, SLOTS_MAX,
 };
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::artifact;
+use escapement_domain::executions::failure::Failure;
+use escapement_domain::hosts::instance::{InstanceReport, LENT_STARTS_MAX};
+use escapement_domain::hosts::protocol::{AttemptReport, Position, UPLOAD_BYTES_MAX};
+use escapement_domain::hosts::{AgentEnd, AgentReport};
+use escapement_domain::messages::command::{AttemptOutcome, AttemptResult};
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_formats::json::ValidationError;
 use serde::de::IgnoredAny;
 
@@ -145,9 +145,9 @@ fn check_json(field: &str, value: Option<&Sealed>, bytes_max: usize) -> Result<(
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::execution::artifact::Artifact;
-    use escapement_domain::identifier::{ExecutionId, TenantId};
-    use escapement_domain::record::Hash;
+    use escapement_domain::base::identifier::{ExecutionId, TenantId};
+    use escapement_domain::executions::artifact::Artifact;
+    use escapement_domain::messages::record::Hash;
 
     use super::*;
 

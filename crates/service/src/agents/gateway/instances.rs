@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::agent::instance::{
+use escapement_domain::base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
+use escapement_domain::base::planted::Bug;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Execution;
+use escapement_domain::hosts::instance::{
     Acceptance, InstanceReport, InstanceRequest, KILL_TIMEOUT, Standing, TIMEOUT_MARGIN,
 };
-use escapement_domain::agent::protocol::{Admission, Assignment, AttemptId};
-use escapement_domain::agent::{AgentId, AgentRequest};
-use escapement_domain::codec::Since;
-use escapement_domain::execution::state::Execution;
-use escapement_domain::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use escapement_domain::planted::Bug;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::hosts::protocol::{Admission, Assignment, AttemptId};
+use escapement_domain::hosts::{AgentId, AgentRequest};
+use escapement_domain::state::ClusterState;
 
 use super::batches::BatchPart;
 use super::sync::Listed;

@@ -2,22 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::agent::loan::{CLOCK_ERROR_MAX, Loan, LoanChange, LoanRequest};
-use escapement_domain::agent::protocol::{
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::{self, Since};
+use escapement_domain::hosts::loan::{CLOCK_ERROR_MAX, Loan, LoanChange, LoanRequest};
+use escapement_domain::hosts::protocol::{
     EncodedOrder, LoanAssignment, LoanReport, LoanTerms, MESSAGE_BYTES_MAX, Order,
 };
-use escapement_domain::agent::{AgentId, AgentRequest};
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::{self, Since};
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX};
-use escapement_domain::replica::ClusterState;
-use escapement_domain::run_values::RunValues;
-use escapement_domain::task::definition::Overlap;
-use escapement_domain::task::plan::{Timetable, TimetableError};
-use escapement_domain::task::state::Task;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::hosts::{AgentId, AgentRequest};
+use escapement_domain::starts::run_values::RunValues;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::definition::Overlap;
+use escapement_domain::tasks::plan::{Timetable, TimetableError};
+use escapement_domain::tasks::state::Task;
 
 /// Loans that one request opens or extends, and that it returns.
 const CHANGES_PER_REQUEST_MAX: usize = 8;

@@ -25,11 +25,11 @@ use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::concurrency;
 use escapement_actors::output::CapturedOutput;
 use escapement_actors::ports::ArtifactStore;
-use escapement_domain::agent::protocol::{SyncRequest, SyncResponse};
-use escapement_domain::agent::{AgentId, AgentRejection};
-use escapement_domain::codec::Since;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::response::Rejection;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::protocol::{SyncRequest, SyncResponse};
+use escapement_domain::hosts::{AgentId, AgentRejection};
+use escapement_domain::messages::response::Rejection;
 use escapement_executor::IdTokenSource;
 use futures::future::BoxFuture;
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use escapement_actors::dispatcher::order_of;
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::agent::protocol::{AttemptId, EncodedOrder, MESSAGE_BYTES_MAX, Order};
-use escapement_domain::agent::{AgentId, SCRIPTS_FACT, agent_id};
-use escapement_domain::codec;
-use escapement_domain::execution::failure::{Failure, FailureClass};
-use escapement_domain::execution::state::Holder;
-use escapement_domain::replica::ClusterState;
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::failure::{Failure, FailureClass};
+use escapement_domain::executions::state::Holder;
+use escapement_domain::hosts::protocol::{AttemptId, EncodedOrder, MESSAGE_BYTES_MAX, Order};
+use escapement_domain::hosts::{AgentId, SCRIPTS_FACT, agent_id};
+use escapement_domain::state::ClusterState;
 use escapement_security::{Reference, references};
 
 use crate::agents::AgentService;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::output::CapturedOutput;
-use escapement_domain::agent::AgentRequest;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
+use escapement_domain::base::limits::RESULTS_PER_COMMAND_MAX;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::AgentRequest;
 
 use super::Gateway;
 use super::batches::BatchPart;

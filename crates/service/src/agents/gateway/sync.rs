@@ -9,23 +9,23 @@ use std::time::Duration;
 use escapement_actors::output::UploadedOutput;
 use escapement_actors::ports::ArtifactKey;
 use escapement_boxed::boxed;
-use escapement_domain::agent::protocol::{
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::base::limits::RESULTS_PER_COMMAND_MAX;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::failure::Failure;
+use escapement_domain::executions::progress;
+use escapement_domain::executions::state::Occurrence;
+use escapement_domain::hosts::protocol::{
     Admission, Assignment, AttemptId, AttemptReport, LoanAssignment, MESSAGE_BYTES_MAX, Position,
     SyncRequest, SyncResponse, WAIT_MAX,
 };
-use escapement_domain::agent::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, KUBERNETES_FACT};
-use escapement_domain::capability::Capability;
-use escapement_domain::codec;
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::command::{AttemptOutcome, AttemptResult};
-use escapement_domain::execution::failure::Failure;
-use escapement_domain::execution::progress;
-use escapement_domain::execution::state::Occurrence;
-use escapement_domain::identifier::NodeId;
-use escapement_domain::limits::RESULTS_PER_COMMAND_MAX;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::task::definition::Overlap;
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::hosts::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, KUBERNETES_FACT};
+use escapement_domain::messages::command::{AttemptOutcome, AttemptResult};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::definition::Overlap;
 
 use super::batches::{BatchPart, UPDATES_BYTES_MAX, encoded_bytes};
 use super::checks::{ResultBounds, check_instance, check_report, check_uploads, checked_end};

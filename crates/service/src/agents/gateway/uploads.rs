@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use escapement_actors::machine::{Applied, LocalReplica};
+use escapement_actors::local_replica::{Applied, LocalReplica};
 use escapement_actors::output::{CapturedOutput, UploadedOutput};
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, OutputChunk, OutputStream};
-use escapement_domain::agent::protocol::{AttemptId, Chunk, Position, Stream};
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::hosts::protocol::{AttemptId, Chunk, Position, Stream};
+use escapement_domain::messages::event::Event;
 use parking_lot::Mutex;
 
 use crate::ServiceError;
@@ -204,7 +204,7 @@ impl ArtifactUpload {
 #[cfg(test)]
 mod tests {
     use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
-    use escapement_domain::identifier::TaskId;
+    use escapement_domain::base::identifier::TaskId;
     use futures::FutureExt as _;
     use futures::future::{BoxFuture, pending, ready};
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use escapement_actors::machine::Applied;
-use escapement_domain::agent::{AgentEvent, AgentId, agent_id};
-use escapement_domain::event::Event;
-use escapement_domain::execution::state::Holder;
-use escapement_domain::identifier::{ExecutionId, TaskId};
+use escapement_actors::local_replica::Applied;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::executions::state::Holder;
+use escapement_domain::hosts::{AgentEvent, AgentId, agent_id};
+use escapement_domain::messages::event::Event;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

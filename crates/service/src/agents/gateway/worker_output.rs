@@ -2,10 +2,10 @@
 //!
 //! Invariant: lines are acknowledged only once they are written, and the log names this node as the one that stores them.
 
-use escapement_domain::agent::AttemptUpdate;
-use escapement_domain::agent::protocol::Chunk;
-use escapement_domain::response::Rejection;
-use escapement_domain::shard::ShardRejection;
+use escapement_domain::hosts::AttemptUpdate;
+use escapement_domain::hosts::protocol::Chunk;
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::tenants::shard::ShardRejection;
 
 use super::batches::BatchPart;
 use crate::ServiceError;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use escapement_domain::agent::protocol::WORKSPACES_MAX;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::{ExecutionId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::executions::state::Status;
+use escapement_domain::hosts::protocol::WORKSPACES_MAX;
 
 use super::identity::AuthenticatedAgent;
 use crate::agents::AgentService;

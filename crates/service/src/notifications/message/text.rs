@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use escapement_domain::collecting::CollectTree as _;
-use escapement_domain::incident::ERROR_CHANGED;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::monitoring::incident::ERROR_CHANGED;
 
 use super::{Detail, Message, Phase, Subject, TEST_TITLE, shortened};
 
@@ -74,7 +74,7 @@ impl Message {
         match (noun(&self.event), &*self.event) {
             ("alert", _) if subject.task.is_some() => format!("an alert for {}", subject.name),
             ("task", _) | (_, "AlertRaised" | "AlertSettled" | "ExpiryNear") => subject.name.clone(),
-            ("agent", _) if escapement_domain::agent::is_node_host(&subject.name) => subject.name.clone(),
+            ("agent", _) if escapement_domain::hosts::is_node_host(&subject.name) => subject.name.clone(),
             (noun, _) => format!("{noun} {}", subject.name),
         }
     }

@@ -3,7 +3,7 @@
 //! Invariant: all events of one incident have the same `dedup_key`, so a resolve closes exactly what its
 //! trigger opened.
 
-use escapement_domain::task::action::Action;
+use escapement_domain::tasks::action::Action;
 use serde_json::{Value, json};
 
 use super::super::message::{Detail, Message, Phase, Subject, sha256_hex, shortened};

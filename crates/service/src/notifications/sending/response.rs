@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use escapement_actors::ports::AttemptFailure;
-use escapement_domain::execution::failure::FailureClass;
+use escapement_domain::executions::failure::FailureClass;
 use serde_json::Value;
 
 use super::{DeliveryFailure, Retry};

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use escapement_domain::agent::AgentEvent;
-use escapement_domain::agent::instance::InstanceFact;
-use escapement_domain::codec::Since;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, TaskId};
-use escapement_domain::incident::{Detail, IncidentKind, Subject};
-use escapement_domain::lease::LeaseEvent;
-use escapement_domain::record::Record;
+use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::AgentEvent;
+use escapement_domain::hosts::instance::InstanceFact;
+use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::incident::{Detail, IncidentKind, Subject};
+use escapement_domain::placement::lease::LeaseEvent;
 
 use super::{RECOVERED, Translator};
 

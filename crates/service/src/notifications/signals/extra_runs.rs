@@ -2,10 +2,10 @@
 //!
 //! Invariants: an extra run never ends the incident of a regular one. It opens one only if its task runs on demand.
 
-use escapement_domain::execution::state::Status;
-use escapement_domain::incident::{IncidentKind, Subject};
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::incident::{IncidentKind, Subject};
 
 use super::Translator;
 use crate::read_models::{ExecutionQuery, ExecutionRow};

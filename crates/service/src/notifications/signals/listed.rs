@@ -9,16 +9,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::agent::is_node_host;
-use escapement_domain::capability::Capability;
-use escapement_domain::codec::Since;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::{Detail, Incident, IncidentKind, Signal, Subject};
-use escapement_domain::ledger::Entry;
-use escapement_domain::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::executions::state::Status;
+use escapement_domain::hosts::is_node_host;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::incident::{Detail, Incident, IncidentKind, Signal, Subject};
+use escapement_domain::monitoring::ledger::Entry;
 
 use super::{Translator, bounded};
 use crate::listing::listed;

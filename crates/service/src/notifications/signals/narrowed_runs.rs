@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::counting::RunKind;
-use escapement_domain::execution::state::Status;
-use escapement_domain::identifier::ExecutionId;
-use escapement_domain::incident::{Incident, IncidentKind, Signal, Subject};
-use escapement_domain::record::Record;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::incident::{Incident, IncidentKind, Signal, Subject};
+use escapement_domain::starts::counting::RunKind;
 
 use super::Translator;
 use crate::executions::causes::lacked_host;

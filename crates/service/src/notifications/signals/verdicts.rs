@@ -2,14 +2,14 @@
 //!
 //! The ledger may be ahead of the record that is read, so an occurrence that was made up meanwhile opens no incident.
 
-use escapement_domain::event::{Event, PauseCause};
-use escapement_domain::execution::state::{CancelCause, Occurrence};
-use escapement_domain::identifier::TaskId;
-use escapement_domain::incident::{Detail, IncidentKind, Subject};
-use escapement_domain::ledger::{Cause, Entry, EntryOutcome, Standing, Verdict};
-use escapement_domain::record::Record;
-use escapement_domain::task::rules::Timing;
-use escapement_domain::timestamp::Timestamp;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::{CancelCause, Occurrence};
+use escapement_domain::messages::event::{Event, PauseCause};
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::incident::{Detail, IncidentKind, Subject};
+use escapement_domain::monitoring::ledger::{Cause, Entry, EntryOutcome, Standing, Verdict};
+use escapement_domain::tasks::scheduling_rules::Timing;
 
 use super::{MISSED, Translator};
 

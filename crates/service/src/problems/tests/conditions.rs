@@ -1,9 +1,9 @@
 //! Hosts, alerts, destinations, and what runs out.
 
-use escapement_domain::alert::{AlertFinding, AlertRequest};
-use escapement_domain::incident::{IncidentRequest, MessageOutcome};
-use escapement_domain::memory::{MemoryRequest, MemorySettings};
-use escapement_domain::notification::NotificationRequest;
+use escapement_domain::monitoring::alert::{AlertFinding, AlertRequest};
+use escapement_domain::monitoring::incident::{IncidentRequest, MessageOutcome};
+use escapement_domain::monitoring::notification::NotificationRequest;
+use escapement_domain::tenants::memory::{MemoryRequest, MemorySettings};
 
 use super::*;
 use crate::ApiKeyInput;

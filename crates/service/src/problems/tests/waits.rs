@@ -1,6 +1,6 @@
 //! Runs that do not start, or do not end in time.
 
-use escapement_domain::task::state::PauseTerms;
+use escapement_domain::tasks::state::PauseTerms;
 
 use super::*;
 use crate::limits::pools::pool_definition;

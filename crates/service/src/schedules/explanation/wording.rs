@@ -1,16 +1,16 @@
 //! The sentences of an explanation.
 
 use escapement_audit::fires::{Fire, FireReason, FireStatus};
-use escapement_domain::event::SkipReason;
-use escapement_domain::identifier::TaskId;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::messages::event::SkipReason;
 use escapement_domain::schedule::calendar::CalendarMode;
 use escapement_domain::schedule::{
     BusinessDays, FindCalendar, LocalClock, Roll, Schedule, describe, jitter_of,
 };
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::sealed::Sealed;
-use escapement_domain::task::trigger::{AfterCondition, Trigger};
-use escapement_domain::timestamp::{Span, Timestamp};
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::trigger::{AfterCondition, Trigger};
 
 use super::TaskHistory;
 use crate::read_models::ExecutionRow;
@@ -45,7 +45,7 @@ pub fn schedule(
             sentence += &format!(", if `{}`", expression.one_line());
         }
         if let Some(values) = options.parameters.as_ref().and_then(Sealed::text) {
-            sentence += &format!(", with `{}`", escapement_domain::workflow::item_label(values));
+            sentence += &format!(", with `{}`", escapement_domain::workflows::item_label(values));
         }
     }
     for name in &definition.calendars {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use escapement_audit::fires::Range;
 use escapement_boxed::boxed;
-use escapement_domain::identifier::TenantId;
-use escapement_domain::replica::ClusterState;
-use escapement_domain::replica::schedule_index::Search;
-use escapement_domain::replica::slots::Slots;
-use escapement_domain::task::state::Task;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::state::ClusterState;
+use escapement_domain::state::slots::Slots;
+use escapement_domain::tasks::rules::schedule_index::Search;
+use escapement_domain::tasks::state::Task;
 
 use crate::schedules::ScheduleService;
 

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use escapement_audit::fires::{Fire, HostLedger};
-use escapement_domain::identifier::{TaskId, TenantId};
-use escapement_domain::record::Record;
-use escapement_domain::task::state::Stream;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::state::Stream;
 
 use super::Source;
 use crate::error::ServiceError;

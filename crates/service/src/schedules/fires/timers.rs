@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use escapement_actors::event_log::PruneGuard;
 use escapement_audit::fires::{Range, ReconciledTimers, TimerLedger};
-use escapement_domain::capability::Capability;
-use escapement_domain::identifier::{TaskId, TenantId};
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::encoding::capability::Capability;
 use parking_lot::Mutex;
 
 use super::refused;

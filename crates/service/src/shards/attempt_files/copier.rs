@@ -8,11 +8,11 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use escapement_actors::machine::Applied;
+use escapement_actors::local_replica::Applied;
 use escapement_boxed::boxed;
-use escapement_domain::event::Event;
-use escapement_domain::identifier::{ExecutionId, NodeId, TenantId};
-use escapement_domain::shard::original_of;
+use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_domain::messages::event::Event;
+use escapement_domain::tenants::shard::original_of;
 use parking_lot::Mutex;
 
 use super::OutputOrigin;

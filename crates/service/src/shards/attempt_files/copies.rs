@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use escapement_actors::concurrency::join_few;
 use escapement_actors::ports::ArtifactKey;
-use escapement_domain::identifier::{ExecutionId, NodeId};
-use escapement_domain::record::Hash;
-use escapement_domain::timestamp::Span;
+use escapement_domain::base::identifier::{ExecutionId, NodeId};
+use escapement_domain::base::timestamp::Span;
+use escapement_domain::messages::record::Hash;
 use serde::{Deserialize, Serialize};
 
 use super::{OutputOrigin, total_bytes, uploads_output};

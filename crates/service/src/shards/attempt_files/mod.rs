@@ -19,11 +19,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use escapement_actors::output::OutputPosition;
 use escapement_actors::ports::{ArtifactKey, ArtifactRange};
-use escapement_domain::codec;
-use escapement_domain::execution::artifact::Artifact;
-use escapement_domain::identifier::{ExecutionId, TenantId};
-use escapement_domain::record::Hash;
-use escapement_domain::shard::original_of;
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_domain::encoding::codec;
+use escapement_domain::executions::artifact::Artifact;
+use escapement_domain::messages::record::Hash;
+use escapement_domain::tenants::shard::original_of;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::backup::files_for_backup;

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use escapement_actors::machine::LocalReplica;
+use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::output::OUTPUT_BYTES_MAX;
 use escapement_actors::ports::{ArtifactRange, ArtifactWriter};
-use escapement_domain::identifier::TenantId;
-use escapement_domain::shard::{Arrival, Place};
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::tenants::shard::{Arrival, Place};
 use parking_lot::Mutex;
 
 use super::{FileId, FileKind, OutputOrigin, Piece};

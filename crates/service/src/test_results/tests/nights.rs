@@ -1,6 +1,6 @@
 //! The trend over several nights: shards, retries, commits, exclusions and causes.
 
-use escapement_domain::test_exemption::Exemptions;
+use escapement_domain::executions::test_exemption::Exemptions;
 
 use super::super::history::RunDetails;
 use super::super::remarks::annotate;

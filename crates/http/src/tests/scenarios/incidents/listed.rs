@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use escapement_domain::agent::AgentRequest;
-use escapement_domain::notification::NotificationRequest;
+use escapement_domain::hosts::AgentRequest;
+use escapement_domain::monitoring::notification::NotificationRequest;
 use escapement_service::notifications::Message;
 
 use super::*;

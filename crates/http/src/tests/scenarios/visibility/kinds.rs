@@ -1,9 +1,9 @@
 //! A sample of every kind of trigger and step, for the hidden tasks of the world. A new kind does not compile until it has one.
 
-use escapement_domain::task::action::Action;
-use escapement_domain::task::definition::Definition;
-use escapement_domain::task::trigger::Trigger;
-use escapement_domain::workflow::{Poll, StepWork, Wait};
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::Definition;
+use escapement_domain::tasks::trigger::Trigger;
+use escapement_domain::workflows::{Poll, StepWork, Wait};
 
 use super::super::*;
 

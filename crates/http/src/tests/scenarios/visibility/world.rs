@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::by_date::DateRequest;
+use escapement_domain::dependencies::by_date::DateRequest;
 use escapement_service::test_results::TestResultService;
 
 use super::super::*;

@@ -1,0 +1,4 @@
+//! The binary encoding of stored values, and what each of its versions has added.
+
+pub mod capability;
+pub mod codec;

@@ -1,0 +1,69 @@
+//! Atomic changes to several tasks.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::NewTask;
+use crate::base::identifier::TaskId;
+use crate::base::timestamp::Timestamp;
+use crate::encoding::codec::Since;
+use crate::tasks::scheduling_rules::SchedulingRules;
+use crate::tasks::sealed::Sealed;
+
+/// Changes of tasks, made in their order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskChanges {
+    /// Each with the JSON Pointer that identifies it in a rejection.
+    pub items: Vec<(Arc<str>, TaskChange)>,
+    /// The [revision count](crate::state::ClusterState::revisions) at which the names of the new tasks were
+    /// checked to be free.
+    pub seen: u64,
+    /// The format version that added this variant.
+    pub since: Since<14>,
+}
+
+/// A change to one task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TaskChange {
+    /// It is created.
+    Create(NewTask),
+    /// Its definition is replaced.
+    Update {
+        /// The task.
+        task: TaskId,
+        /// The expected version.
+        version: u32,
+        /// The new rules.
+        rules: Box<SchedulingRules>,
+        /// The new definition.
+        #[serde(serialize_with = "Sealed::serialize_definition")]
+        definition: Sealed,
+        /// Its first instant after the command's.
+        next: Option<Timestamp>,
+        /// The new paused state, if given.
+        paused: Option<bool>,
+    },
+    /// It is deleted.
+    Delete {
+        /// The task.
+        task: TaskId,
+        /// The expected version.
+        version: u32,
+    },
+    /// It was deleted, and is created again.
+    Restore(NewTask, Box<crate::tasks::change::Lineage>, Since<23>),
+}
+
+/// The tasks that were changed atomically.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Changed {
+    /// The created tasks.
+    pub created: Vec<TaskId>,
+    /// The updated tasks.
+    pub updated: Vec<TaskId>,
+    /// The deleted tasks.
+    pub deleted: Vec<TaskId>,
+    /// The format version that added this variant.
+    pub since: Since<14>,
+}

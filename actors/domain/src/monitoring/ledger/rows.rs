@@ -1,0 +1,294 @@
+//! The stored rows of one tenant's ledger, and a write-back cache over them.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+
+use super::PROBLEM_LISTED_FOR;
+use super::block::{Block, number_of};
+use super::entry::Day;
+use super::task::TaskRow;
+use super::waits::WaitRow;
+use crate::base::identifier::TaskId;
+use crate::base::timestamp::Timestamp;
+use crate::encoding::codec::{self, CodecError};
+use crate::schedule::calendar::Calendar;
+
+/// The calendars by name, each with the person who saved it.
+pub(super) type Calendars = BTreeMap<Arc<str>, (Arc<str>, Arc<Calendar>)>;
+/// Rows to write or, without a value, to remove.
+pub type Changes = Vec<(Key, Option<Vec<u8>>)>;
+
+/// The key of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Key {
+    /// The sequence of the last folded record.
+    Folded,
+    /// The tenant's calendars.
+    Calendars,
+    /// A task.
+    Task(TaskId),
+    /// Marks a task that may be unhealthy, or was late.
+    Attention(TaskId),
+    /// A task's occurrences in a period.
+    Block(u32, TaskId),
+    /// Marks a task that was deleted in a period.
+    Deleted(u32, TaskId),
+    /// The creation time of a task that is not in the ledger. It anchors an interval that the task may get later.
+    Created(TaskId),
+    /// Marks a task that had a problem on a day in UTC.
+    Problem(u32, TaskId),
+    /// A task's waiting steps, and the hosts that it has left out.
+    Waits(TaskId),
+}
+
+impl Key {
+    /// The keys of all tasks.
+    pub const TASKS: Range<Self> = Self::Task(TaskId(0))..Self::Attention(TaskId(0));
+    /// The keys of all marks for attention.
+    pub const ATTENTION: Range<Self> = Self::Attention(TaskId(0))..Self::Block(0, TaskId(0));
+
+    /// The keys of the tasks that had a problem in the week before an instant, and of those that may have left out hosts.
+    #[must_use]
+    pub fn troubles(now: Timestamp) -> [Range<Self>; 2] {
+        let problems = Self::Problem(first_listed_day(now), TaskId(0))..Self::Waits(TaskId(0));
+        [problems, Self::Waits(TaskId(0))..Self::Waits(TaskId(u128::MAX))]
+    }
+
+    /// The keys of the blocks that end before an instant, and the marks of the tasks that were deleted or had a problem in them.
+    #[must_use]
+    pub fn before(at: Timestamp) -> [Range<Self>; 3] {
+        let [blocks, deleted] =
+            [Self::Block, Self::Deleted].map(|key| key(0, TaskId(0))..key(number_of(at), TaskId(0)));
+        [blocks, deleted, Self::Problem(0, TaskId(0))..Self::Problem(day_number(at), TaskId(0))]
+    }
+
+    /// Its bytes, which end with those of its task.
+    #[must_use]
+    pub fn to_bytes(self) -> Vec<u8> {
+        let (kind, number, task) = match self {
+            Self::Folded => (0, None, None),
+            Self::Calendars => (1, None, None),
+            Self::Task(task) => (2, None, Some(task)),
+            Self::Attention(task) => (3, None, Some(task)),
+            Self::Block(number, task) => (4, Some(number), Some(task)),
+            Self::Deleted(number, task) => (5, Some(number), Some(task)),
+            Self::Created(task) => (6, None, Some(task)),
+            Self::Problem(day, task) => (7, Some(day), Some(task)),
+            Self::Waits(task) => (8, None, Some(task)),
+        };
+        let mut bytes = Vec::with_capacity(1 + size_of::<u32>() + size_of::<u128>());
+        bytes.push(kind);
+        number.into_iter().for_each(|number| bytes.extend_from_slice(&number.to_be_bytes()));
+        task.into_iter().for_each(|task| bytes.extend_from_slice(&task.0.to_be_bytes()));
+        bytes
+    }
+}
+
+fn day_number(at: Timestamp) -> u32 {
+    u32::try_from(Day::in_utc(at).0).unwrap_or(0)
+}
+
+fn first_listed_day(now: Timestamp) -> u32 {
+    day_number(now.minus(PROBLEM_LISTED_FOR))
+}
+
+/// The stored rows of one tenant. An implementation that can fail remembers its error, and returns nothing.
+pub trait Source {
+    /// Reads a row.
+    fn read(&self, key: Key) -> Option<Vec<u8>>;
+
+    /// Receives the error of a row that cannot be decoded.
+    fn report(&self, error: CodecError);
+}
+
+/// The source of a ledger that stays in memory.
+#[derive(Clone, Copy, Debug)]
+pub struct NoRows;
+
+impl Source for NoRows {
+    fn read(&self, _: Key) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn report(&self, _: CodecError) {}
+}
+
+pub(super) fn load<T: DeserializeOwned>(source: &dyn Source, key: Key) -> Option<T> {
+    let decoded = codec::decode::<_, { codec::UNLIMITED }>("row of the ledger", &source.read(key)?);
+    decoded.map_err(|error| source.report(error)).ok()
+}
+
+fn load_block(source: &dyn Source, task: TaskId, number: u32) -> Block {
+    let decode = |bytes: Vec<u8>| Block::decode(number, &bytes).map_err(|error| source.report(error)).ok();
+    source.read(Key::Block(number, task)).and_then(decode).unwrap_or_default()
+}
+
+/// A task's row, and the marks that it has in the source.
+#[derive(Debug)]
+struct CachedTask {
+    row: Box<TaskRow>,
+    is_marked: bool,
+    deleted_at: Option<Timestamp>,
+}
+
+impl CachedTask {
+    fn of(row: Box<TaskRow>) -> Self {
+        Self { is_marked: row.needs_attention(), deleted_at: row.deleted_at, row }
+    }
+}
+
+/// The rows that have changed since they were last taken.
+#[derive(Debug, Default)]
+pub(super) struct Rows {
+    tasks: BTreeMap<TaskId, CachedTask>,
+    /// Tasks that are known to have no row. A queue's jobs would otherwise read the source for each record.
+    absent: BTreeSet<TaskId>,
+    blocks: BTreeMap<(TaskId, u32), Block>,
+    calendars: Option<Calendars>,
+    /// The rows of [`Key::Created`]; `None` for a removed one.
+    created: BTreeMap<TaskId, Option<Timestamp>>,
+    /// The rows of [`Key::Problem`].
+    problems: BTreeSet<(u32, TaskId)>,
+    /// The rows of [`Key::Waits`], each with whether the source has it.
+    waits: BTreeMap<TaskId, (WaitRow, bool)>,
+}
+
+impl Rows {
+    pub(super) fn len(&self) -> usize {
+        let marks = self.absent.len() + self.created.len() + self.problems.len();
+        self.tasks.len() + self.blocks.len() + self.waits.len() + marks
+    }
+
+    pub(super) fn cached_tasks(&self) -> impl Iterator<Item = (TaskId, &TaskRow)> {
+        self.tasks.iter().map(|(id, cached)| (*id, &*cached.row))
+    }
+
+    pub(super) fn task(&self, source: &dyn Source, task: TaskId) -> Option<Cow<'_, TaskRow>> {
+        match self.tasks.get(&task) {
+            Some(cached) => Some(Cow::Borrowed(&cached.row)),
+            None => load(source, Key::Task(task)).map(Cow::Owned),
+        }
+    }
+
+    /// Loads a task's row for changes, and returns whether it has one.
+    pub(super) fn has_task(&mut self, source: &dyn Source, task: TaskId) -> bool {
+        if self.tasks.contains_key(&task) {
+            return true;
+        }
+        if self.absent.contains(&task) {
+            return false;
+        }
+
+        let Some(row) = load::<Box<TaskRow>>(source, Key::Task(task)) else {
+            self.absent.insert(task);
+            return false;
+        };
+        self.tasks.insert(task, CachedTask::of(row));
+        true
+    }
+
+    /// A task's row, which is created if it is missing.
+    pub(super) fn task_mut(&mut self, source: &dyn Source, task: TaskId) -> &mut TaskRow {
+        let mut stored = || if self.absent.remove(&task) { None } else { load(source, Key::Task(task)) };
+        &mut self.tasks.entry(task).or_insert_with(|| CachedTask::of(stored().unwrap_or_default())).row
+    }
+
+    pub(super) fn block(&self, source: &dyn Source, task: TaskId, number: u32) -> Cow<'_, Block> {
+        self.blocks
+            .get(&(task, number))
+            .map_or_else(|| Cow::Owned(load_block(source, task, number)), Cow::Borrowed)
+    }
+
+    pub(super) fn block_mut(&mut self, source: &dyn Source, task: TaskId, at: Timestamp) -> &mut Block {
+        let number = number_of(at);
+        // Before its first occurrence a task has no block, so a one-time task needs no read.
+        let is_new = || self.tasks.get(&task).is_some_and(|cached| cached.row.newest.is_none());
+        let load = || if is_new() { Block::default() } else { load_block(source, task, number) };
+        self.blocks.entry((task, number)).or_insert_with(load)
+    }
+
+    pub(super) fn calendars(&self, source: &dyn Source) -> Cow<'_, Calendars> {
+        match &self.calendars {
+            Some(calendars) => Cow::Borrowed(calendars),
+            None => Cow::Owned(load(source, Key::Calendars).unwrap_or_default()),
+        }
+    }
+
+    pub(super) fn calendars_mut(&mut self, source: &dyn Source) -> &mut Calendars {
+        self.calendars.get_or_insert_with(|| load(source, Key::Calendars).unwrap_or_default())
+    }
+
+    pub(super) fn mark_problem(&mut self, task: TaskId, at: Timestamp) {
+        self.problems.insert((day_number(at), task));
+    }
+
+    pub(super) fn cached_troubles(&self, now: Timestamp) -> impl Iterator<Item = TaskId> {
+        let problems = self.problems.range((first_listed_day(now), TaskId(0))..).map(|(_, task)| *task);
+        problems.chain(self.waits.iter().filter(|(_, (row, _))| !row.is_empty()).map(|(task, _)| *task))
+    }
+
+    pub(super) fn waits(&self, source: &dyn Source, task: TaskId) -> Cow<'_, WaitRow> {
+        match self.waits.get(&task) {
+            Some((row, _)) => Cow::Borrowed(row),
+            None => Cow::Owned(load(source, Key::Waits(task)).unwrap_or_default()),
+        }
+    }
+
+    pub(super) fn waits_mut(&mut self, source: &dyn Source, task: TaskId) -> &mut WaitRow {
+        let stored = || load(source, Key::Waits(task)).map_or_else(Default::default, |row| (row, true));
+        &mut self.waits.entry(task).or_insert_with(stored).0
+    }
+
+    pub(super) fn put_created(&mut self, task: TaskId, at: Timestamp) {
+        self.created.insert(task, Some(at));
+    }
+
+    /// Removes and returns a task's row of [`Key::Created`].
+    pub(super) fn take_created(&mut self, source: &dyn Source, task: TaskId) -> Option<Timestamp> {
+        let at = self.created.get(&task).copied().unwrap_or_else(|| load(source, Key::Created(task)))?;
+        self.created.insert(task, None);
+        Some(at)
+    }
+
+    pub(super) fn into_changes(self) -> Changes {
+        let mut changes = Changes::with_capacity(self.len());
+        for (task, CachedTask { row, is_marked, deleted_at }) in self.tasks {
+            changes.push((Key::Task(task), Some(codec::encode(&row))));
+            // In this order, because both marks may have the same key.
+            changes.extend(deleted_at.map(|at| (Key::Deleted(number_of(at), task), None)));
+            changes.extend(row.deleted_at.map(|at| (Key::Deleted(number_of(at), task), Some(Vec::new()))));
+            if row.needs_attention() != is_marked {
+                changes.push((Key::Attention(task), (!is_marked).then(Vec::new)));
+            }
+        }
+        for ((task, number), block) in self.blocks {
+            changes.push((Key::Block(number, task), block.encode(number)));
+        }
+        for (task, at) in self.created {
+            changes.push((Key::Created(task), at.as_ref().map(codec::encode)));
+        }
+        for (day, task) in self.problems {
+            changes.push((Key::Problem(day, task), Some(Vec::new())));
+        }
+        for (task, (row, is_stored)) in self.waits {
+            if is_stored || !row.is_empty() {
+                changes.push((Key::Waits(task), (!row.is_empty()).then(|| codec::encode(&row))));
+            }
+        }
+        if let Some(calendars) = self.calendars {
+            changes.push((Key::Calendars, (!calendars.is_empty()).then(|| codec::encode(&calendars))));
+        }
+        changes
+    }
+}
+
+#[cfg(test)]
+mod pins {
+    use super::*;
+
+    escapement_pins::pin!("ledger_rows": TaskRow, WaitRow, Calendars);
+}

@@ -1,0 +1,189 @@
+//! Steps that wait or poll.
+
+use super::*;
+use crate::executions::failure::FailureClass;
+use crate::expression::Expression;
+use crate::hosts::AgentRequest;
+use crate::hosts::instance::InstanceRequest;
+use crate::placement::ConcurrencyLimit;
+use crate::workflows::{AwaitedEvent, Poll};
+
+fn expression(text: &str) -> Option<Expression> {
+    Some(Expression::parse(text, &["event", "run", "result", "failure"]).expect("valid"))
+}
+
+/// `prices` with these steps, started for day 0 at 22:00.
+fn started(steps: Vec<Step>) -> World {
+    let mut world = World::with_worker(8);
+    world.create(1, &with_steps(daily("prices", "0 22 * * *", 7 * 3_600), steps), None);
+    world.start_for(PRICES, 0);
+    world
+}
+
+fn polling() -> World {
+    let until = expression("result.state == 'done'");
+    let fail_if = expression("failure.exit_code == 2 || result.state == 'broken'");
+    let poll = Poll { every: Span::minutes(1), within: Span::hours(1), until, fail_if };
+    let mut step = work("poll");
+    step.options.change(|options| options.poll = Some(Box::new(poll)));
+    started(vec![step])
+}
+
+fn exit(code: i32) -> AttemptOutcome {
+    AttemptOutcome::Failed(Failure { class: FailureClass::ExitCode(code), ..Failure::new("failed") })
+}
+
+impl World {
+    /// Lets the first timer of any execution expire, and returns its time.
+    fn expire_timer(&mut self) -> i64 {
+        let open = self.open();
+        let timers = open.iter().flat_map(|open| open.waits().map(|(at, wait)| (at, open.id, wait)));
+        let (at, execution, wait) = timers.min().expect("a timer");
+        self.now = at.0;
+        self.scheduler(Request::WaitsOver(vec![(execution, wait)])).expect("expired");
+        self.plan_dates();
+        at.0
+    }
+
+    fn publish_date(&mut self, payload: &str) {
+        self.client(Request::PublishEvent { name: "paid".into(), payload: Sealed::in_clear(payload.into()) })
+            .expect("published");
+        self.plan_dates();
+    }
+
+    fn first_error(&self) -> String {
+        let error = self.records.iter().find_map(|record| match &record.event {
+            Event::TaskFailed { ended, .. } => ended.error.clone(),
+            _ => None,
+        });
+        error.expect("a failure").to_string()
+    }
+}
+
+#[test]
+fn a_wait_for_a_time_holds_no_worker_and_a_past_time_passes_at_once() {
+    for (awaited, end) in [
+        (Awaited::Duration(Span::hours(1)), 23 * HOUR),
+        (Awaited::TimeOfDay(23 * 3_600), 23 * HOUR),
+        (Awaited::TimeOfDay(2 * 3_600), 26 * HOUR),
+        (Awaited::TimeOfDay(8 * 3_600), 32 * HOUR),
+    ] {
+        let mut world = started(vec![wait(awaited), work("load")]);
+        assert!(world.running(PRICES).is_none());
+        assert_eq!(world.expire_timer(), end);
+        assert!(world.running(PRICES).is_some());
+    }
+    assert!(started(vec![wait(Awaited::TimeOfDay(22 * 3_600)), work("load")]).running(PRICES).is_some());
+
+    let mut late = World::with_worker(8);
+    let steps = vec![wait(Awaited::TimeOfDay(2 * 3_600)), work("load")];
+    late.create(1, &with_steps(daily("prices", "0 22 * * *", 0), steps), None);
+    late.now = 27 * HOUR;
+    late.start_for(PRICES, 0);
+    assert!(late.running(PRICES).is_some());
+}
+
+#[test]
+fn a_wait_for_a_task_passes_only_for_its_own_date_and_fails_after_its_time() {
+    let mut world = night();
+    world.start_for(STATEMENTS, 0);
+    world.load(PRICES, 1, "1");
+    world.load(ORDERS, 1, "1");
+    world.succeed_with(SETTLE, "null");
+    assert!(world.running(STATEMENTS).is_none());
+
+    world.expire_timer();
+    assert_eq!(world.first_error(), "gave up after 4h of waiting for `settle` to succeed for 1970-01-01");
+    assert_eq!(status_of_last(&world, STATEMENTS), Some(Status::Failed));
+
+    world.start_for(STATEMENTS, 2);
+    world.load(PRICES, 2, "1");
+    world.load(ORDERS, 2, "1");
+    world.succeed_with(SETTLE, "null");
+    assert!(world.running(STATEMENTS).is_some());
+    assert!(matches!(
+        world.client(Request::DeleteTask { task: SETTLE, expected_version: None }),
+        Err(Rejection::TaskAwaited { .. })
+    ));
+}
+
+#[test]
+fn a_wait_takes_the_first_matching_event_since_its_run_began() {
+    let event = AwaitedEvent {
+        name: "paid".into(),
+        filter: [].into(),
+        expression: expression("event.payload.date == run.business_date"),
+    };
+    let mut world = started(vec![work("first"), wait(Awaited::Event(event, Span::hours(1)))]);
+    for payload in
+        ["{}", r#"{"date":"1970-01-02"}"#, r#"{"date":"1970-01-01","n":1}"#, r#"{"date":"1970-01-01","n":2}"#]
+    {
+        world.publish_date(payload);
+    }
+    world.succeed_with(PRICES, "null");
+
+    let received = |event: &Event| matches!(event, Event::TaskCompleted { result: Some(it), .. } if it.text().is_some_and(|it| it.contains(r#""n":1"#)));
+    assert_eq!((world.count(received), world.open().len()), (1, 0));
+
+    world.start_for(PRICES, 1);
+    world.succeed_with(PRICES, "null");
+    assert_eq!(world.open().len(), 2, "an earlier event does not count");
+    world.publish_date(r#"{"date":"1970-01-02"}"#);
+    assert!(world.open().is_empty());
+}
+
+#[test]
+fn a_poll_repeats_until_its_condition_holds_and_its_tries_are_no_failures() {
+    let mut world = polling();
+    world.end_after(PRICES, 0, exit(1));
+    assert_eq!(world.expire_timer(), 22 * HOUR + 60_000);
+    for result in ["{}", r#"{"state":"running"}"#] {
+        world.succeed_with(PRICES, result);
+        world.expire_timer();
+    }
+    world.succeed_with(PRICES, r#"{"state":"done"}"#);
+
+    assert_eq!(status_of_last(&world, PRICES), Some(Status::Succeeded));
+    assert_eq!(
+        (world.count(|it| it.name() == "StepPolled"), world.count(|it| it.name() == "TaskRetry")),
+        (3, 0)
+    );
+}
+
+#[test]
+fn a_poll_fails_at_once_by_its_expression_and_otherwise_after_its_time() {
+    for outcome in
+        [exit(2), AttemptOutcome::Succeeded(Some(Sealed::in_clear(br#"{"state":"broken"}"#.into())))]
+    {
+        let mut world = polling();
+        world.end_after(PRICES, 0, outcome);
+        assert!(world.first_error().starts_with("`fail_if` holds"), "{}", world.first_error());
+    }
+
+    let mut world = polling();
+    world.end_after(PRICES, HOUR - 1, exit(1));
+    world.expire_timer();
+    assert_eq!(world.first_error(), "gave up after 1h of polling (tries: 1)");
+}
+
+#[test]
+fn a_wait_for_a_task_that_needs_the_runs_pool_is_a_deadlock() {
+    let pooled = |base| Definition { resources: [("db".into(), 1)].into(), ..base };
+    let mut world = World::with_worker(8);
+    world
+        .client(Request::PutGate { gate: ConcurrencyLimit::Pool("db".into()), capacity: 1 })
+        .expect("a pool");
+    world.create(1, &pooled(daily("prices", "0 22 * * *", 0)), None);
+    let steps = vec![wait(Awaited::Task(PRICES, Span::hours(4)))];
+    world.create(4, &pooled(with_steps(daily("statements", "0 6 * * *", 7 * 3_600), steps)), None);
+
+    world.start_for(STATEMENTS, 0);
+    assert_eq!(world.replica.stalled_runs(Timestamp(world.now)).count(), 0);
+    world.start_for(PRICES, 0);
+    let runs = Vec::from_iter(world.replica.stalled_runs(Timestamp(world.now)));
+    let end = AgentRequest::Instance(InstanceRequest::EndStalls(runs), Since);
+    world.scheduler(Request::Agent(end, Since)).expect("ended");
+
+    assert!(world.first_error().starts_with("deadlock: it waited for `prices`"), "{}", world.first_error());
+    assert!(world.running(PRICES).is_some());
+}

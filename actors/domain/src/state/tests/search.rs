@@ -1,0 +1,41 @@
+//! Task search.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::tasks::rules::bloom_index::BloomQuery;
+
+/// Returns how many tasks are inspected, and which of them have the label.
+fn search(
+    world: &World,
+    query: &BloomQuery,
+    after: Option<TaskId>,
+    pass: usize,
+) -> (usize, Vec<u128>, Option<TaskId>) {
+    let mut inspected = 0;
+    let mut found = Vec::new();
+    let next = world.replica.scan_candidates(world.tenant(), after, query, pass, |task| {
+        inspected += 1;
+        let labels = task.rules.claims.iter().flat_map(|claims| &claims.labels);
+        found.extend(labels.map(|_| task.id.0));
+        true
+    });
+    (inspected, found, next)
+}
+
+/// A search for a few of many tasks does not scan the others in ID order.
+#[test]
+fn rare_tasks_are_found_at_once_and_in_order() {
+    let mut world = World::new();
+    let labelled = Definition { labels: BTreeMap::from([("rare".into(), "yes".into())]), ..definition() };
+    let plain = definition();
+    for id in (1..=3_000).rev() {
+        world.create(id, if id % 1_000 == 7 { &labelled } else { &plain }, None);
+    }
+    let rare = BloomQuery::default().labelled("rare", Some("yes"));
+    assert_eq!(search(&world, &rare, None, 1_000), (3, vec![7, 1_007, 2_007], None));
+    assert_eq!(search(&world, &rare, Some(TaskId(7)), 1_000), (2, vec![1_007, 2_007], None));
+    assert_eq!(search(&world, &rare, None, 1), (1, vec![7], Some(TaskId(7))), "the scan is paged too");
+    let (inspected, _, next) = search(&world, &BloomQuery::default(), None, 1);
+    assert_eq!((inspected, next), (1, Some(TaskId(1))), "many candidates are returned in pages");
+}

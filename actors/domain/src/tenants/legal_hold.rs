@@ -1,0 +1,69 @@
+//! Legal holds: data that must be kept beyond its retention period.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::identifier::TaskId;
+use crate::encoding::codec::Since;
+
+/// A request to place or release a legal hold.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LegalHoldRequest {
+    /// Places a hold, or changes its reason.
+    Place {
+        /// The hold's name.
+        name: Arc<str>,
+        /// The hold.
+        hold: LegalHold,
+        /// The format version that added this variant.
+        since: Since<12>,
+    },
+    /// Releases a hold.
+    Release {
+        /// Its name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<12>,
+    },
+}
+
+/// A change to legal holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LegalHoldEvent {
+    /// A legal hold was placed.
+    Placed {
+        /// The hold's name.
+        name: Arc<str>,
+        /// The hold.
+        hold: LegalHold,
+        /// The format version that added this variant.
+        since: Since<12>,
+    },
+    /// A legal hold was released.
+    Released {
+        /// Its name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<12>,
+    },
+}
+
+/// The scope and reason of the hold.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LegalHold {
+    /// The task whose history is kept; the whole tenant's if absent.
+    pub task: Option<TaskId>,
+    /// A human-readable message.
+    pub reason: Arc<str>,
+}
+
+impl LegalHoldEvent {
+    /// The name of the event.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::Placed { .. } => "LegalHoldPlaced",
+            Self::Released { .. } => "LegalHoldReleased",
+        }
+    }
+}

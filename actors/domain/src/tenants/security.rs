@@ -1,0 +1,497 @@
+//! A tenant's secrets, API keys and revoked tokens, and the requests and events that change them.
+//!
+//! Values are encrypted and keys are hashed before they are proposed, so no log, snapshot or event holds
+//! either in plain text.
+//!
+//! Does not contain: decryption of secrets, or role permissions.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::identifier::TenantId;
+use crate::base::timestamp::{Span, Timestamp};
+use crate::encoding::codec::Since;
+use crate::messages::record::Hash;
+use crate::tasks::sealed::Sealed;
+use crate::tenants::activity::Activity;
+use crate::tenants::grant::Grant;
+use crate::tenants::session::EndedSession;
+
+/// The prefix of API key subjects.
+pub const API_KEY_SUBJECT: &str = "key:";
+
+/// A request that changes secrets, API keys, tokens or users.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SecurityRequest {
+    /// Creates a secret or replaces its value.
+    PutSecret {
+        /// Its name.
+        name: Arc<str>,
+        /// Its value.
+        value: Sealed,
+        /// The format version that added this variant.
+        since: Since<11>,
+    },
+    /// Deletes a secret.
+    DeleteSecret {
+        /// Its name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<11>,
+    },
+    /// Creates an API key.
+    CreateApiKey {
+        /// The key.
+        key: ApiKey,
+        /// The format version that added this variant.
+        since: Since<11>,
+    },
+    /// Revokes an API key.
+    RevokeApiKey {
+        /// Its name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<11>,
+    },
+    /// A key was used.
+    UseApiKey {
+        /// Its name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<11>,
+    },
+    /// Revokes a token.
+    RevokeToken {
+        /// Its `jti`.
+        id: Arc<str>,
+        /// When the token expires anyway.
+        expires_at: Option<Timestamp>,
+        /// The format version that added this variant.
+        since: Since<13>,
+    },
+    /// Disables a user: their tasks stop running, their tokens are rejected, and their API keys are suspended.
+    DisableUser {
+        /// Their `sub`.
+        subject: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<13>,
+        /// The names of the API keys that keep working.
+        #[serde(with = "Since::<26>")]
+        kept_keys: Vec<Arc<str>>,
+    },
+    /// Enables a disabled user.
+    EnableUser {
+        /// Their `sub`.
+        subject: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<13>,
+    },
+    /// Records audit activities that no other event covers.
+    Note {
+        /// The activities.
+        activities: Vec<Activity>,
+        /// The format version that added this variant.
+        since: Since<13>,
+    },
+    /// Sets the scope of a secret, and its value in the same step if there is one.
+    ScopeSecret {
+        /// Its name.
+        name: Arc<str>,
+        /// Its value. Without one, the secret must exist.
+        value: Option<Sealed>,
+        /// Its scope.
+        scope: SecretScope,
+        /// The format version that added this variant.
+        since: Since<15>,
+    },
+    /// Replaces the ciphertexts of secrets and notification channels of any tenants.
+    Reencrypt {
+        /// The replacements.
+        items: Vec<Reencryption>,
+        /// The format version that added this variant.
+        since: Since<16>,
+    },
+    /// Creates or replaces a grant.
+    PutGrant {
+        /// Its name.
+        name: Arc<str>,
+        /// The grant.
+        grant: Grant,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+    /// Revokes a grant.
+    RevokeGrant {
+        /// Its name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+    /// Ends a dashboard session of the client's subject.
+    SignOut {
+        /// The session.
+        session: EndedSession,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// Gives an API key a new secret.
+    RotateApiKey {
+        /// Its name.
+        name: Arc<str>,
+        /// Its ID, because the proposer has checked the caller's rights against this very key.
+        id: u64,
+        /// The digest of the new secret.
+        digest: [u8; 32],
+        /// When the new secret expires.
+        expires_at: Option<Timestamp>,
+        /// How long earlier secrets stay valid at most.
+        overlap: Span,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// Ends all suspensions of API keys.
+    ConfirmApiKeys {
+        /// Their names.
+        names: Vec<Arc<str>>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+}
+
+/// A kind of value in the state that is encrypted with the master key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum EncryptedKind {
+    /// The value of a secret.
+    Secret,
+    /// The channels of a notification.
+    Channel,
+    /// The credentials of a hook.
+    Hook(Since<19>),
+}
+
+/// The same plaintext under another master key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reencryption {
+    /// The tenant that owns the value.
+    pub tenant: TenantId,
+    /// The kind of value.
+    pub kind: EncryptedKind,
+    /// The name of the secret or notification.
+    pub name: Arc<str>,
+    /// The [digest](Sealed::digest) of the value that was decrypted. A value that has changed since is not
+    /// replaced.
+    pub replaces: Hash,
+    /// The new ciphertext.
+    pub value: Sealed,
+}
+
+/// A change to secrets, API keys, tokens or users.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SecurityEvent {
+    /// A secret was created or its value replaced.
+    SecretPut {
+        /// Its name.
+        name: Arc<str>,
+        /// Its version now, from 1.
+        version: u32,
+        /// Its value.
+        value: Sealed,
+        /// The format version that added this variant.
+        since: Since<11>,
+    },
+    /// A secret was deleted.
+    SecretDeleted {
+        /// Its name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<11>,
+    },
+    /// An API key was created.
+    ApiKeyCreated {
+        /// The key.
+        key: ApiKey,
+        /// The format version that added this variant.
+        since: Since<11>,
+    },
+    /// An API key was revoked.
+    ApiKeyRevoked {
+        /// Its name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<11>,
+    },
+    /// An API key was used again. Recorded at most once an hour per key.
+    ApiKeyUsed {
+        /// Its name.
+        name: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<11>,
+    },
+    /// A token was revoked.
+    TokenRevoked {
+        /// Its `jti`.
+        id: Arc<str>,
+        /// When the token expires anyway.
+        expires_at: Option<Timestamp>,
+        /// The format version that added this variant.
+        since: Since<13>,
+    },
+    /// A user was disabled.
+    UserDisabled {
+        /// Their `sub`.
+        subject: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<13>,
+    },
+    /// A user was enabled again.
+    UserEnabled {
+        /// Their `sub`.
+        subject: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<13>,
+    },
+    /// An audit activity that changed no state.
+    Noted {
+        /// The activity.
+        activity: Activity,
+        /// The format version that added this variant.
+        since: Since<13>,
+    },
+    /// The scope of a secret was set, changed or removed.
+    SecretScopeChanged {
+        /// Its name.
+        name: Arc<str>,
+        /// The new scope.
+        scope: SecretScope,
+        /// The format version that added this variant.
+        since: Since<15>,
+    },
+    /// A secret or a notification's channel is encrypted with another master key. Nothing else about it
+    /// changes.
+    Reencrypted {
+        /// The kind of value.
+        kind: EncryptedKind,
+        /// The name of the secret or notification.
+        name: Arc<str>,
+        /// The new ciphertext.
+        value: Sealed,
+        /// The format version that added this variant.
+        since: Since<16>,
+    },
+    /// A grant was created or replaced.
+    AccessGranted {
+        /// Its name.
+        name: Arc<str>,
+        /// The grant.
+        grant: Grant,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+    /// A grant was revoked.
+    AccessRevoked {
+        /// Its name.
+        name: Arc<str>,
+        /// What it granted.
+        grant: Grant,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
+    /// A user signed out of the dashboard, which ended that session.
+    SignedOut {
+        /// The session.
+        session: EndedSession,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// An API key got a new secret, which ended its suspensions.
+    ApiKeyRotated {
+        /// Its name.
+        name: Arc<str>,
+        /// The digest of the new secret.
+        digest: [u8; 32],
+        /// When the new secret expires.
+        expires_at: Option<Timestamp>,
+        /// When its earlier secrets end at the latest.
+        overlap_until: Timestamp,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// API keys were suspended, because their user was disabled or their tenant was restored or imported.
+    ApiKeysSuspended {
+        /// Their names.
+        names: Vec<Arc<str>>,
+        /// The cause.
+        cause: Suspension,
+        /// The keys that the actor has exempted from this cause.
+        kept: Vec<Arc<str>>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// The user with whom API keys were suspended was enabled again.
+    ApiKeysResumed {
+        /// Their names.
+        names: Vec<Arc<str>>,
+        /// The user's `sub`.
+        subject: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// Suspended API keys were confirmed, and work again.
+    ApiKeysConfirmed {
+        /// Their names.
+        names: Vec<Arc<str>>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+    /// Earlier secrets of rotated API keys ended, because a user who had got them was disabled.
+    ApiKeyOverlapsEnded {
+        /// The names of the keys.
+        names: Vec<Arc<str>>,
+        /// The user's `sub`.
+        subject: Arc<str>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
+}
+
+/// Who may use a secret. The default is no scope: everybody except API keys that are limited to labels.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretScope {
+    /// Labels, each as `name=value`: includes the API keys that are limited to all of them.
+    pub labels: Vec<Arc<str>>,
+    /// Subjects that are included.
+    pub owners: Vec<Arc<str>>,
+}
+
+impl SecretScope {
+    /// Whether it is empty, which means that the secret has no scope.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.labels.is_empty() && self.owners.is_empty()
+    }
+
+    /// Whether a subject may use the secret. `label_limit` is that of its API key, and empty for everybody
+    /// else.
+    #[must_use]
+    pub fn includes(&self, subject: &str, label_limit: &[Arc<str>]) -> bool {
+        if self.is_empty() {
+            return label_limit.is_empty();
+        }
+        let by_labels =
+            !self.labels.is_empty() && self.labels.iter().all(|label| label_limit.contains(label));
+        by_labels || self.owners.iter().any(|owner| **owner == *subject)
+    }
+}
+
+/// The stored part of an API key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApiKey {
+    /// Its name, unique within its tenant.
+    pub name: Arc<str>,
+    /// Its globally unique ID.
+    pub id: u64,
+    /// The SHA-256 digest of its secret part, which has too many bits to be guessed.
+    pub digest: [u8; 32],
+    /// The names of its roles.
+    pub roles: Vec<Arc<str>>,
+    /// When it expires.
+    pub expires_at: Option<Timestamp>,
+    /// Its restrictions.
+    #[serde(with = "Since::<13>")]
+    pub limits: KeyLimits,
+    /// Those of its roles that its creator did not have by name. They do not count for approvals.
+    #[serde(with = "Since::<23>")]
+    pub unvouched_roles: Vec<Arc<str>>,
+}
+
+/// Why an API key does not authenticate. Its tasks are not affected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Suspension {
+    /// Its tenant was restored or imported, and the key may have been revoked since that copy was made.
+    Restore,
+    /// This user, who may know its secret, was disabled.
+    User(Arc<str>),
+}
+
+impl Suspension {
+    /// The disabled user, if that is the cause.
+    #[must_use]
+    pub fn user(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Restore => None,
+            Self::User(subject) => Some(subject),
+        }
+    }
+}
+
+/// The restrictions of an API key; none by default. A key with queues, labels or host labels can access only those.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct KeyLimits {
+    /// Queues from which it leases work.
+    pub queues: Vec<Arc<str>>,
+    /// Labels, each as `name=value`. The key can access the tasks that have all of them.
+    pub labels: Vec<Arc<str>>,
+    /// The allowed operations, by their names in the OpenAPI description.
+    pub calls: Vec<Arc<str>>,
+    /// Host labels, each as `name=value`. The key can only use hosts that a task selects by all of them.
+    #[serde(with = "Since::<20>")]
+    pub host_labels: Vec<Arc<str>>,
+}
+
+impl KeyLimits {
+    /// Whether it restricts the accessible resources, and not only the operations.
+    #[must_use]
+    pub fn restricts_resources(&self) -> bool {
+        !self.queues.is_empty() || self.selects_tasks()
+    }
+
+    /// Whether it selects the accessible tasks, by their labels or their hosts.
+    #[must_use]
+    pub fn selects_tasks(&self) -> bool {
+        !self.labels.is_empty() || !self.host_labels.is_empty()
+    }
+
+    /// Whether the key can access a queue.
+    #[must_use]
+    pub fn allows_queue(&self, queue: &str) -> bool {
+        !self.restricts_resources() || self.queues.iter().any(|known| **known == *queue)
+    }
+}
+
+impl ApiKey {
+    /// The `sub` of the key with this name. The prefix keeps it distinct from a user of the same name.
+    #[must_use]
+    pub fn subject(name: &str) -> String {
+        format!("{API_KEY_SUBJECT}{name}")
+    }
+}
+
+impl SecurityEvent {
+    /// The name of the event.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::SecretPut { .. } => "SecretPut",
+            Self::SecretDeleted { .. } => "SecretDeleted",
+            Self::SecretScopeChanged { .. } => "SecretScopeChanged",
+            Self::Reencrypted { kind: EncryptedKind::Secret, .. } => "SecretReencrypted",
+            Self::Reencrypted { kind: EncryptedKind::Channel, .. } => "ChannelReencrypted",
+            Self::Reencrypted { kind: EncryptedKind::Hook(_), .. } => "HookReencrypted",
+            Self::ApiKeyCreated { .. } => "ApiKeyCreated",
+            Self::ApiKeyRevoked { .. } => "ApiKeyRevoked",
+            Self::ApiKeyUsed { .. } => "ApiKeyUsed",
+            Self::ApiKeyRotated { .. } => "ApiKeyRotated",
+            Self::ApiKeysSuspended { .. } => "ApiKeysSuspended",
+            Self::ApiKeyOverlapsEnded { .. } => "ApiKeyOverlapsEnded",
+            Self::ApiKeysResumed { .. } => "ApiKeysResumed",
+            Self::ApiKeysConfirmed { .. } => "ApiKeysConfirmed",
+            Self::TokenRevoked { .. } => "TokenRevoked",
+            Self::SignedOut { .. } => "SignedOut",
+            Self::UserDisabled { .. } => "UserDisabled",
+            Self::UserEnabled { .. } => "UserEnabled",
+            Self::AccessGranted { .. } => "AccessGranted",
+            Self::AccessRevoked { .. } => "AccessRevoked",
+            Self::Noted { activity, .. } => activity.kind.name(),
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! The replicated state machine on this node, and its subscribers.
+//!
+//! The log applies committed entries one at a time. Readers access the state between entries, and subscribers
+//! receive each entry's records in order. No side effects run here.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use escapement_domain::base::limits::GRANTS_PER_COMMAND_MAX;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::CodecError;
+use escapement_domain::messages::command::{Command, Origin, Request};
+use escapement_domain::messages::record::Record;
+use escapement_domain::messages::response::CommandResponse;
+use escapement_domain::starts::StartRequest;
+use escapement_domain::state::ClusterState;
+use escapement_domain::state::snapshot::{Snapshot, SnapshotError};
+use escapement_domain::tasks::trigger_values::with_schedules;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{mpsc, watch};
+
+/// The records of one applied entry.
+#[derive(Clone, Debug)]
+pub struct Applied {
+    /// The entry's index in the log.
+    pub index: u64,
+    /// Its records, in order; empty when it changed nothing.
+    pub records: Arc<Vec<Record>>,
+    /// Whether the state was replaced by a snapshot at `index`. Data derived from earlier records may then
+    /// have a gap.
+    pub restored: bool,
+    /// The records that the entry copied from another cluster. They are history: nothing may act on them. In each hash
+    /// chain they precede the other records.
+    pub copied: Arc<Vec<Record>>,
+}
+
+impl Applied {
+    pub(crate) fn weight(&self) -> u64 {
+        self.records.iter().chain(self.copied.iter()).map(|record| weight_of(record) as u64).sum()
+    }
+}
+
+/// How many ordinary records take the memory of this one. Backlogs are limited by weight, because a record can be a
+/// thousand times the usual size.
+pub(crate) fn weight_of(record: &Record) -> usize {
+    1 + record.body.len() / 512
+}
+
+/// The replicated state on this node.
+#[derive(Debug)]
+pub struct LocalReplica {
+    state: RwLock<ClusterState>,
+    applied: watch::Sender<u64>,
+    /// Index of the last snapshot restore.
+    restored: AtomicU64,
+    /// How many records were published.
+    recorded: AtomicU64,
+    /// The [weight](weight_of) of those records.
+    weight: AtomicU64,
+    subscribers: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Applied>>>,
+    is_held: AtomicBool,
+}
+
+impl Default for LocalReplica {
+    fn default() -> Self {
+        Self {
+            state: RwLock::new(ClusterState::default()),
+            applied: watch::Sender::new(0),
+            restored: AtomicU64::new(0),
+            recorded: AtomicU64::new(0),
+            weight: AtomicU64::new(0),
+            subscribers: Mutex::new(BTreeMap::new()),
+            is_held: AtomicBool::new(false),
+        }
+    }
+}
+
+/// An entry written by another version of the program. A replica that can read it would diverge from this
+/// one.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "entry {index} of the log cannot be applied: {error}. Run the version of the program that wrote it, and upgrade every \
+     node before one of them writes the new format"
+)]
+pub struct UnsupportedEntry {
+    /// The entry's index in the log.
+    pub index: u64,
+    /// The codec error, which names the format version.
+    pub error: CodecError,
+}
+
+/// Estimates the number of records a command produces. Records are large, so reallocating is expensive.
+fn estimated_records(command: &Command) -> usize {
+    match &command.request {
+        // Some are granted at once.
+        Request::Fire(items) => items.len() + items.len().min(GRANTS_PER_COMMAND_MAX),
+        // Each outcome frees a slot for another attempt.
+        Request::Report(report) => 2 * report.results.len() + 1,
+        Request::CreateTasks(tasks) => tasks.len() + 1,
+        _ => 2,
+    }
+}
+
+impl LocalReplica {
+    /// As [`with_schedules`]. Other requests than fires and backfills do not wait for the state.
+    pub(crate) fn with_schedules(&self, origin: &Origin, request: Request) -> Request {
+        let has_instants = matches!(
+            request,
+            Request::Fire(_) | Request::FireMoved(_) | Request::MissMoved(_) | Request::Backfill { .. }
+        ) || matches!(
+            request.start_request(),
+            Some(StartRequest::Backfill { .. } | StartRequest::CatchUp { .. } | StartRequest::MakeUp { .. })
+        );
+        if has_instants { self.read(|replica| with_schedules(replica, origin, request)) } else { request }
+    }
+
+    /// Marks the state as possibly outdated. As the leader, this node then fires nothing and serves no worker or agent.
+    pub fn hold(&self) {
+        self.is_held.store(true, Ordering::Relaxed);
+    }
+
+    /// Ends a [hold](LocalReplica::hold).
+    pub fn release(&self) {
+        self.is_held.store(false, Ordering::Relaxed);
+    }
+
+    /// Whether the state is [held](LocalReplica::hold).
+    pub fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Relaxed)
+    }
+
+    /// Applies the commands of one committed entry in order, and returns a response for each.
+    ///
+    /// A corrupt command is rejected identically on every replica.
+    ///
+    /// # Errors
+    /// [`UnsupportedEntry`] if a command has another format version, because other replicas may be able to read
+    /// it. No part of the entry is applied.
+    pub fn apply(&self, index: u64, commands: &[Bytes]) -> Result<Vec<Bytes>, UnsupportedEntry> {
+        let commands: Vec<_> = commands.iter().map(|bytes| Command::decode(bytes)).collect();
+        if let Some(error) = commands.iter().find_map(|read| match read {
+            Err(error @ CodecError::UnknownVersion { .. }) => Some(error.clone()),
+            _ => None,
+        }) {
+            return Err(UnsupportedEntry { index, error });
+        }
+        let mut records = Vec::with_capacity(commands.iter().flatten().map(estimated_records).sum());
+        let mut state = self.state.write();
+        let responses = commands
+            .into_iter()
+            .map(|command| match command {
+                Ok(command) => state.apply(index, &command, &mut records),
+                Err(error) => {
+                    tracing::error!(index, %error, "rejected an unreadable command in the log");
+                    ClusterState::refuse_unreadable(index, &error)
+                }
+            })
+            .map(|response: CommandResponse| Bytes::from(response.encode()))
+            .collect();
+        // Publish before releasing the lock, so that readers see an index that matches the state.
+        let copied: Vec<Record> = records.extract_if(.., |record| record.header.origin.is_some()).collect();
+        self.publish(Applied { index, records: records.into(), copied: copied.into(), restored: false });
+        drop(state);
+        Ok(responses)
+    }
+
+    /// Records an entry without commands.
+    pub fn advance(&self, index: u64) {
+        let state = self.state.write();
+        self.publish(Applied { index, records: Arc::default(), copied: Arc::default(), restored: false });
+        drop(state);
+    }
+
+    /// Reads the state. This blocks applying entries, so use [`LocalReplica::freeze`] for long reads.
+    pub fn read<T>(&self, reader: impl FnOnce(&ClusterState) -> T) -> T {
+        reader(&self.state.read())
+    }
+
+    /// Whether the cluster's format has a capability.
+    #[must_use]
+    pub fn supports(&self, capability: Capability) -> bool {
+        self.read(|replica| replica.supports(capability))
+    }
+
+    /// The index of the last applied entry.
+    #[must_use]
+    pub fn applied(&self) -> u64 {
+        *self.applied.borrow()
+    }
+
+    /// The index of the last snapshot restore, or 0 if there was none.
+    #[must_use]
+    pub fn restored(&self) -> u64 {
+        self.restored.load(Ordering::SeqCst)
+    }
+
+    /// The weight of the records published since startup. A subscriber can compare it with its own sum to find its
+    /// backlog.
+    pub(crate) fn weight(&self) -> u64 {
+        self.weight.load(Ordering::SeqCst)
+    }
+
+    /// Number of records published since startup.
+    #[must_use]
+    pub fn recorded(&self) -> u64 {
+        self.recorded.load(Ordering::SeqCst)
+    }
+
+    /// Watches the index of the last applied entry.
+    #[must_use]
+    pub fn watch_applied(&self) -> watch::Receiver<u64> {
+        self.applied.subscribe()
+    }
+
+    /// Subscribes to the records of all future entries. The closure sees the state just before the first of
+    /// them.
+    pub fn subscribe<T>(
+        &self,
+        reader: impl FnOnce(&ClusterState, u64) -> T,
+    ) -> (T, mpsc::UnboundedReceiver<Applied>) {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let state = self.state.read();
+        let mut subscribers = self.subscribers.lock();
+        let key = subscribers.last_key_value().map_or(0, |(key, _)| key + 1);
+        subscribers.insert(key, sender);
+        let seen = reader(&state, self.applied());
+        (seen, receiver)
+    }
+
+    /// Returns a consistent snapshot and its index.
+    #[must_use]
+    pub fn freeze(&self) -> (u64, Snapshot) {
+        let state = self.state.read();
+        (self.applied(), state.freeze())
+    }
+
+    /// Replaces the state by a snapshot taken at `index`.
+    ///
+    /// # Errors
+    /// [`SnapshotError`]; the state is as it was.
+    pub fn restore(&self, index: u64, reader: &mut dyn Read) -> Result<(), SnapshotError> {
+        self.replace(index, ClusterState::restore(reader)?);
+        Ok(())
+    }
+
+    /// Replaces the state with one taken at `index`.
+    pub fn replace(&self, index: u64, restored: ClusterState) {
+        let mut state = self.state.write();
+        *state = restored;
+        self.restored.store(index, Ordering::SeqCst);
+        self.publish(Applied { index, records: Arc::default(), copied: Arc::default(), restored: true });
+        drop(state);
+    }
+
+    /// Changes a state that is not driven by a log, as if by the next entry. `settle` receives that entry's
+    /// index and returns its records.
+    ///
+    /// # Errors
+    /// Any error from `settle`.
+    pub fn settle<E>(
+        &self,
+        settle: impl FnOnce(&mut ClusterState, u64) -> Result<Vec<Record>, E>,
+    ) -> Result<(), E> {
+        let mut state = self.state.write();
+        let index = self.applied() + 1;
+        let records = settle(&mut state, index)?.into();
+        self.publish(Applied { index, records, copied: Arc::default(), restored: false });
+        drop(state);
+        Ok(())
+    }
+
+    fn publish(&self, applied: Applied) {
+        let index = applied.index;
+        self.recorded.fetch_add((applied.records.len() + applied.copied.len()) as u64, Ordering::SeqCst);
+        self.weight.fetch_add(applied.weight(), Ordering::SeqCst);
+        self.subscribers.lock().retain(|_, subscriber| subscriber.send(applied.clone()).is_ok());
+        self.applied.send_replace(index);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_domain::base::identifier::{Incarnation, NodeId};
+    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_domain::encoding::codec::VERSION;
+    use escapement_domain::messages::command::{Origin, Programs, WorkerCapabilities};
+    use escapement_domain::messages::response::Rejection;
+
+    use super::*;
+
+    fn join() -> Bytes {
+        let offers =
+            WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
+        let node = NodeId(1);
+        let incarnation = Incarnation(1);
+        let request = Request::JoinWorker { node, incarnation, slots: 4, offers };
+        Bytes::from(Command { stamp: Timestamp(1_000).into(), origin: Origin::Scheduler, request }.encode())
+    }
+
+    /// Truncated, corrupted and empty commands get the same response on every replica, and the next command
+    /// is applied.
+    #[test]
+    fn a_poison_command_is_rejected_and_the_log_continues() {
+        let good = join();
+        let mut poison: Vec<Bytes> = (0..good.len()).map(|length| good.slice(..length)).collect();
+        for byte in 1..good.len() {
+            let mut changed = good.to_vec();
+            changed[byte] = 0xff;
+            poison.push(changed.into());
+        }
+        poison.push([vec![VERSION], vec![0xff; 256 * 1024]].concat().into());
+        let machine = LocalReplica::default();
+        let replica = LocalReplica::default();
+        let responses = machine.apply(1, &poison).expect("applied");
+        assert_eq!(Ok(&responses), replica.apply(1, &poison).as_ref());
+        let refused = |bytes: &Bytes| {
+            let response = CommandResponse::decode(bytes).expect("a valid response");
+            matches!(response.outcome, Err(Rejection::Unreadable { .. }))
+        };
+        assert_eq!(responses.len(), poison.len());
+        assert!(responses[..good.len()].iter().all(refused), "a truncated command is rejected");
+        assert!(responses.last().is_some_and(refused));
+        let responses = machine.apply(2, &[good]).expect("applied");
+        let applied_response = CommandResponse::decode(&responses[0]).expect("a valid response");
+        assert!(applied_response.outcome.is_ok(), "{applied_response:?}");
+    }
+
+    /// Another version may understand the command, so rejecting it would diverge from those replicas.
+    #[test]
+    fn a_command_of_another_version_stops_the_replica_before_anything_of_its_entry_is_applied() {
+        let machine = LocalReplica::default();
+        let mut foreign = join().to_vec();
+        foreign[0] = VERSION + 1;
+        let error = machine.apply(7, &[join(), foreign.into()]).expect_err("not of this program");
+        let message = error.to_string();
+        assert!(
+            message.starts_with("entry 7 of the log cannot be applied: the command has format version"),
+            "{message}"
+        );
+        assert_eq!(machine.applied(), 0);
+        assert!(machine.read(|replica| replica.workers().is_empty()));
+    }
+}
