@@ -160,8 +160,13 @@ fn variant<'a>(source: &'a str, enumeration: &str, name: &str) -> (String, &'a s
 
 /// The enum to whose `name` a match arm delegates.
 fn delegate(definition: &str) -> &str {
-    // The only struct variants that delegate are `AgentEvent::Instance` and `SecurityEvent::Noted`.
-    let of_struct = if identifier(definition) == "Instance" { "InstanceFact" } else { "ActivityKind" };
+    // The first line of a struct variant names no type.
+    let of_struct = match identifier(definition) {
+        "Instance" => "InstanceFact",
+        "Lease" => "LeaseEvent",
+        "Exemption" => "ExemptionChange",
+        _ => "ActivityKind",
+    };
     let path = between(definition, "(", ")").unwrap_or(of_struct);
     let path = path.split(',').next().unwrap_or(path);
     match path.rsplit([':', '<']).next().unwrap_or(path).trim_end_matches('>') {
