@@ -21,8 +21,6 @@ use super::run::{RowChange, Run, bytes_of, merge};
 pub(crate) const LEAF: u8 = 12;
 /// The same for a leaf whose rows are compressed with LZ4.
 pub(crate) const COMPRESSED: u8 = 15;
-/// LZ4 expands its input by at most this factor.
-const LZ4_RATIO_MAX: usize = 255;
 /// Bytes of rows per step. Readers wait while a step is applied, but each step costs a sync.
 const STEP_BYTES: usize = 1024 * 1024;
 
@@ -239,14 +237,7 @@ pub(crate) fn rows_of(
 }
 
 fn decompress(content: &[u8]) -> io::Result<Vec<u8>> {
-    let (bytes, compressed) = lz4_flex::block::uncompressed_size(content).map_err(io::Error::other)?;
-    if bytes / LZ4_RATIO_MAX > compressed.len() {
-        return Err(io::Error::other(format!(
-            "a leaf claims {bytes} bytes, more than {} can hold",
-            compressed.len()
-        )));
-    }
-    lz4_flex::block::decompress(compressed, bytes).map_err(io::Error::other)
+    lz4_flex::block::decompress_size_prepended(content).map_err(io::Error::other)
 }
 
 /// Splits rows into non-empty leaves. After an append more appends are likely, so all leaves but the last are
@@ -404,7 +395,7 @@ mod tests {
         for (mark, content, reason) in [
             (LEAF, &huge[..], "UnexpectedEnd"),
             (LEAF, &shares_too_much[..], "shares more"),
-            (COMPRESSED, &[255, 255, 255, 255, 0][..], "claims 4294967295 bytes"),
+            (COMPRESSED, &[255, 255, 255, 255, 0][..], "4294967295"),
         ] {
             let stored = [vec![mark], encode_plain_record(NAME, b"k", content)].concat();
             let error = rows_of(None, NAME, b"k", &stored).expect_err(reason);
