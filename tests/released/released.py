@@ -3,6 +3,7 @@
 
     released.py check BINARY            opens what each release beside this file left behind, and compares
     released.py record BINARY RELEASE   has BINARY, a release, fill one node and a cluster of three, and keeps what they leave
+    released.py record-killed BINARY RELEASE   the same, but kills the nodes, and keeps that as RELEASE-killed
 
 Each archive holds the data directories, encrypted under fixed fake keys in newer recordings, and what the release answered when it was asked about them. Everything
 in them is at rest: paused, manual, far in the future or ended, so that a later program must answer the same, and may say more.
@@ -437,7 +438,7 @@ def differences(was, now, place):
         yield f"{place} was {json.dumps(was)[:80]} and is {json.dumps(now)[:80]}"
 
 
-def record(binary, release, hooks):
+def record(binary, release, hooks, how=signal.SIGTERM):
     for kind, start in KINDS.items():
         with tempfile.TemporaryDirectory() as scratch, Nodes(binary, pathlib.Path(scratch)) as nodes:
             (nodes.place / FAKE_KEYS).touch()
@@ -460,7 +461,7 @@ def record(binary, release, hooks):
             # The delivery is recorded shortly after the webhook has responded.
             time.sleep(3)
             told = answers(api, ledger_period)
-            nodes.stop()
+            nodes.stop(how)
             (nodes.place / "answers.json").write_text(json.dumps(told))
             (nodes.place / "credentials.json").write_text(json.dumps(credentials))
             kept = lambda entry: None if entry.name.endswith(("jwt.key", "master.key", ".token", "/LOCK", "/work")) else entry
@@ -522,4 +523,7 @@ if __name__ == "__main__":
     if len(sys.argv) == 4 and sys.argv[1] == "record":
         with webhook_receiver() as hooks:
             sys.exit(record(*sys.argv[2:], hooks))
+    if len(sys.argv) == 4 and sys.argv[1] == "record-killed":
+        with webhook_receiver() as hooks:
+            sys.exit(record(sys.argv[2], f"{sys.argv[3]}-killed", hooks, signal.SIGKILL))
     sys.exit(__doc__)
