@@ -81,7 +81,7 @@ impl ZoneSources {
     }
 
     /// Adopts the newest usable data. Returns the errors of any newer ones.
-    pub fn adopt_newest(&self) -> Vec<UnusableZoneData> {
+    pub(crate) fn adopt_newest(&self) -> Vec<UnusableZoneData> {
         let mut unusable = Vec::new();
         for candidate in self.newer() {
             match candidate.adopt() {
@@ -94,7 +94,7 @@ impl ZoneSources {
 
     /// Whether there are newer data than those in use.
     #[must_use]
-    pub fn has_newer(&self) -> bool {
+    pub(crate) fn has_newer(&self) -> bool {
         !self.newer().is_empty()
     }
 

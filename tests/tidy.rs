@@ -356,8 +356,13 @@ fn the_core_has_no_unordered_map_and_no_float() {
     for (name, text) in sources().into_iter().filter(|(name, _)| name.starts_with("actors/domain/src")) {
         for (number, line) in text.lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
-            // serde requires these methods of a deserializer, whether or not any type has a float.
-            let is_required = code.trim() == "deserialize_f32 visit_f32, deserialize_f64 visit_f64,";
+            // serde requires these methods of a serializer and a deserializer, whether or not any type has a float.
+            let required = [
+                "deserialize_f32 visit_f32, deserialize_f64 visit_f64,",
+                "serialize_f32(f32) -> S::Ok; serialize_f64(f64) -> S::Ok;",
+                "serde::forward_to_deserialize_any! { f32 f64 }",
+            ];
+            let is_required = required.contains(&code.trim());
             if !is_required && words.iter().any(|word| code.contains(word)) {
                 violations.push(format!("{name}:{}: {}", number + 1, line.trim()));
             }

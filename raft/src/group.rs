@@ -254,7 +254,7 @@ impl Group {
     /// # Errors
     /// [`ReadError::Stopped`] when it no longer will.
     #[boxed]
-    pub async fn wait_applied(&self, index: u64) -> Result<(), ReadError> {
+    pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), ReadError> {
         let mut applied = self.applied();
         tokio::select! {
             biased;

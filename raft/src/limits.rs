@@ -7,10 +7,10 @@
 pub const ENTRY_BYTES_MAX: usize = 256 * KIB;
 
 /// A command that has a log entry to itself, in bytes.
-pub const LARGE_COMMAND_BYTES_MAX: usize = MIB;
+pub(crate) const LARGE_COMMAND_BYTES_MAX: usize = MIB;
 
 /// Commands in one log entry.
-pub const ENTRY_COMMANDS_MAX: usize = 8_192;
+pub(crate) const ENTRY_COMMANDS_MAX: usize = 8_192;
 
 /// Entries in one append request stop at this many bytes; a single entry may pass it.
 pub(crate) const APPEND_BYTES_TARGET: u64 = MIB as u64;
@@ -22,7 +22,7 @@ pub(crate) const READ_ENTRIES_MAX: u64 = 64;
 pub(crate) const APPENDS_IN_FLIGHT: usize = 32;
 
 /// One chunk of a snapshot on the wire, in bytes.
-pub const SNAPSHOT_CHUNK_BYTES: usize = MIB;
+pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = MIB;
 
 /// One application request or response between nodes, in bytes.
 pub const APPLICATION_BYTES_MAX: usize = 4 * MIB;

@@ -17,7 +17,7 @@ const ALLOWED: &str = "the URL of an OpenTelemetry collector, such as http://col
 impl Config {
     /// A node's trace export options.
     #[must_use]
-    pub fn traces_of(&self, node: NodeId) -> TraceOptions {
+    pub(crate) fn traces_of(&self, node: NodeId) -> TraceOptions {
         let endpoint = self.telemetry.traces.clone();
         let cluster = self.cluster.clone();
         TraceOptions { endpoint, cluster, node: node.0 }

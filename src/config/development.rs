@@ -25,7 +25,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] if the file cannot be read, is invalid, or has a setting that a development node cannot
     /// take.
-    pub fn dev_with_file(
+    pub(crate) fn dev_with_file(
         api: SocketAddr,
         peer: SocketAddr,
         data: &Path,

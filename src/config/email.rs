@@ -53,7 +53,7 @@ impl EmailConfig {
     ///
     /// # Errors
     /// [`EmailError`] when the password or the certificates cannot be read.
-    pub fn load_with_ca_file(&self, ca_file: Option<&Path>) -> Result<Option<MailServer>, EmailError> {
+    pub(crate) fn load_with_ca_file(&self, ca_file: Option<&Path>) -> Result<Option<MailServer>, EmailError> {
         let authorities = ca_file.map(|path| {
             read_authorities(path).map_err(|source| EmailError {
                 key: "execution.ca_file",

@@ -171,7 +171,7 @@ pub struct ExecutionConfig {
 impl ExecutionConfig {
     /// The warning for a node that runs as root with this configuration, if any.
     #[must_use]
-    pub fn warning_for_root(&self) -> Option<&'static str> {
+    pub(crate) fn warning_for_root(&self) -> Option<&'static str> {
         let ProcessRules { policy, users, .. } = &self.programs;
         let runs_some = matches!(policy, ProcessPolicy::Listed(listed) if !listed.is_empty());
         (runs_some && users.is_node()).then_some(
@@ -253,7 +253,7 @@ impl Config {
 
     /// The size beyond which a node prunes its oldest history early, if there is one.
     #[must_use]
-    pub fn keep_history_bytes(&self) -> Option<u64> {
+    pub(crate) fn keep_history_bytes(&self) -> Option<u64> {
         // Not a field, because users of the library may construct these structs.
         let key = "execution.keep_history_bytes";
         value::Entry::in_variable(key, self.settings.get(key)?).number()
@@ -375,7 +375,7 @@ impl Config {
     ///
     /// # Errors
     /// [`KeyError`], which names the file and what is wrong with it.
-    pub fn load_keys(&self) -> Result<Keys, KeyError> {
+    pub(crate) fn load_keys(&self) -> Result<Keys, KeyError> {
         Ok(self.keys.load()?.trusting(self.trusted.clone()))
     }
 
@@ -383,7 +383,7 @@ impl Config {
     ///
     /// # Errors
     /// [`MasterKeyError`] with the source and the reason.
-    pub fn load_vault(&self) -> Result<Vault, MasterKeyError> {
+    pub(crate) fn load_vault(&self) -> Result<Vault, MasterKeyError> {
         self.master_key.as_ref().map_or_else(|| Ok(Vault::default()), MasterKeySource::load)
     }
 

@@ -138,7 +138,7 @@ impl Config {
     ///
     /// # Errors
     /// [`TlsError`] with the file and the reason.
-    pub fn load_tls(&self, node: &NodeConfig) -> Result<NodeTls, TlsError> {
+    pub(crate) fn load_tls(&self, node: &NodeConfig) -> Result<NodeTls, TlsError> {
         let api = self.tls.api.as_ref().map(|files| load_identity(files, node)).transpose()?;
         let mut tls = NodeTls { identities: api.iter().cloned().collect(), api, peers: None };
         if let Some(peers) = &self.tls.peers {

@@ -17,9 +17,9 @@ use tokio_util::sync::CancellationToken;
 use crate::ports::{AttemptEnd, AttemptOrder, Executor, Finished, OutputSink};
 
 /// Time an executor has to exit after its timeout.
-pub const TIMEOUT_GRACE: Duration = Duration::from_secs(15);
+pub(crate) const TIMEOUT_GRACE: Duration = Duration::from_secs(15);
 /// Time an executor has to exit after cancellation.
-pub const CANCEL_GRACE: Duration = Duration::from_secs(30);
+pub(crate) const CANCEL_GRACE: Duration = Duration::from_secs(30);
 /// Longer than any process runs, and short enough to add to.
 const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 

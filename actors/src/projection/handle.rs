@@ -10,7 +10,6 @@ use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::record::{ChainHead, Record};
 use escapement_domain::tasks::state::Stream;
-use escapement_domain::tenants::shard::original_of;
 use futures::future::BoxFuture;
 
 use super::aggregates::ExecutionAggregates;
@@ -399,26 +398,6 @@ impl Projections {
     #[must_use]
     pub fn statistics(&self, tenant: TenantId) -> Statistics {
         self.0.models.read().statistics.get(&tenant).cloned().unwrap_or_default()
-    }
-
-    /// The statistics of every tenant together, without the copies that moves make.
-    #[must_use]
-    pub fn statistics_of_all(&self) -> Statistics {
-        let copies: BTreeSet<TenantId> = self.0.machine.read(|state| {
-            let tenants = (0..).map(TenantId).zip(state.tenants());
-            tenants
-                .filter(|(_, tenant)| original_of(&tenant.name).is_some())
-                .map(|(number, _)| number)
-                .collect()
-        });
-        let models = self.0.models.read();
-        let mut all = Statistics::default();
-        models
-            .statistics
-            .iter()
-            .filter(|(tenant, _)| !copies.contains(tenant))
-            .for_each(|(_, one)| all.add(one));
-        all
     }
 
     /// Removes executions that ended more than `keep` before `now`, and output older than `keep_output`, up

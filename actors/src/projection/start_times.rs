@@ -56,7 +56,7 @@ impl StepStart {
 impl ExecutionRow {
     /// Its start. While a workflow waits for its first step, it is the time at which the workflow left the queue.
     #[must_use]
-    pub fn running_since(&self) -> Option<Timestamp> {
+    pub(crate) fn running_since(&self) -> Option<Timestamp> {
         let running = self.attempts.last().filter(|_| self.status == Status::Running);
         self.started_at.or(running.map(|attempt| attempt.started_at))
     }

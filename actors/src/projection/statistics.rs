@@ -50,7 +50,8 @@ impl Statistics {
 
     /// Number of scheduled fires in the window.
     #[must_use]
-    pub fn recent_fires(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn recent_fires(&self) -> u64 {
         self.minutes.values().flat_map(BTreeMap::values).map(|count| u64::from(*count)).sum()
     }
 

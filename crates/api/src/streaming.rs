@@ -19,7 +19,7 @@ use crate::request::BODY_TIMEOUT;
 use crate::router::BODY_BYTES_MAX;
 
 /// The size that a request announces for its body.
-pub fn content_length(headers: &HeaderMap) -> Option<u64> {
+pub(crate) fn content_length(headers: &HeaderMap) -> Option<u64> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 

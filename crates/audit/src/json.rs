@@ -115,6 +115,6 @@ impl AuditEvent {
 ///
 /// # Errors
 /// Those of the writer.
-pub fn write_csv_head(out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn write_csv_head(out: &mut dyn Write) -> io::Result<()> {
     out.write_all(csv::line(&COLUMNS, Quoting::Minimal).as_bytes())
 }

@@ -37,7 +37,7 @@ impl Tree {
     }
 
     /// Adds the leaf to be proved.
-    pub fn push_proved(&mut self, hash: Hash) {
+    pub(crate) fn push_proved(&mut self, hash: Hash) {
         self.put(hash, true);
     }
 
@@ -76,7 +76,7 @@ impl Tree {
 /// Computes the root from the inclusion path of the leaf at the zero-based `index` in a tree of `leaves`
 /// leaves (RFC 9162, section 2.1.3.2); `None` if the path does not fit.
 #[must_use]
-pub fn root_over(hash: Hash, index: u64, leaves: u64, path: &[Hash]) -> Option<Hash> {
+pub(crate) fn root_over(hash: Hash, index: u64, leaves: u64, path: &[Hash]) -> Option<Hash> {
     let mut at = index;
     let mut last = leaves.checked_sub(1).filter(|last| index <= *last)?;
     let mut root = leaf(hash);

@@ -22,9 +22,6 @@ use tokio_util::sync::CancellationToken;
 use super::secrets::{MaskingExecutor as _, SecretUse};
 use super::{HttpExecutor, ProcessExecutor, failure};
 
-/// The timeout of [`ActionRunner::run_action`].
-const TIMEOUT: Span = Span::seconds(30);
-
 /// Counts the programs that were run. The fencing token is part of a working directory's name, and programs
 /// with the same key may run at the same time.
 static PROGRAMS_RUN: AtomicU64 = AtomicU64::new(0);
@@ -51,16 +48,8 @@ impl OutputSink for DiscardOutput {
 }
 
 impl ActionRunner {
-    /// Runs an action for a tenant. Calls with the same `key` have the same `Idempotency-Key`.
-    ///
-    /// # Errors
-    /// A message that says why the action failed.
-    #[boxed]
-    pub async fn run_action(&self, tenant: &str, key: &str, action: Action) -> Result<(), String> {
-        self.attempt_action(tenant, key, action, TIMEOUT).await.map(drop).map_err(|failure| failure.error)
-    }
-
-    /// As [`ActionRunner::run_action`], with a timeout of its own. Returns the action's result as JSON text.
+    /// Runs an action for a tenant, and returns its result as JSON text. Calls with the same `key` have the same
+    /// `Idempotency-Key`.
     ///
     /// # Errors
     /// The failure, with the target's status and `Retry-After` if it responded.

@@ -34,7 +34,7 @@ const VARIABLES: [&str; 8] =
 
 /// Whether a header's name suggests a credential.
 #[must_use]
-pub fn is_secret_header(name: &str) -> bool {
+pub(crate) fn is_secret_header(name: &str) -> bool {
     HEADERS.iter().any(|secret| secret.eq_ignore_ascii_case(name))
 }
 

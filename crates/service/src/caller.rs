@@ -50,7 +50,7 @@ impl Caller {
     ///
     /// # Errors
     /// As [`Caller::may`].
-    pub fn may_override_calendars(&self) -> Result<(), ServiceError> {
+    pub(crate) fn may_override_calendars(&self) -> Result<(), ServiceError> {
         self.may(Permission::ManageCalendars)
     }
 

@@ -587,7 +587,7 @@ impl TestNode {
 }
 
 /// A task's timetable.
-pub fn timetable_of(task: &Task, replica: &ClusterState) -> Timetable {
+pub(crate) fn timetable_of(task: &Task, replica: &ClusterState) -> Timetable {
     Timetable::of(task, replica.calendars().named_by(task)).expect("intact")
 }
 

@@ -68,6 +68,7 @@ struct Memtables {
 }
 
 /// The total length of the files in a directory. A file that is removed meanwhile counts as empty.
+#[cfg(test)]
 fn directory_bytes(path: &Path) -> io::Result<u64> {
     Ok(fs::read_dir(path)?.filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len())).sum())
 }
@@ -123,6 +124,7 @@ impl Database {
         Leaves { name, tree: index.tree(name).clone(), files, cipher: cipher_of(self.keys.as_ref()) }
     }
 
+    #[cfg(test)]
     pub(crate) fn bytes_on_disk(&self) -> io::Result<u64> {
         Ok(directory_bytes(&self.path)? + directory_bytes(&self.path.join("blobs"))?)
     }

@@ -148,7 +148,8 @@ impl SledStorage {
     ///
     /// # Errors
     /// Any of the file system's.
-    pub fn bytes_on_disk(&self) -> io::Result<u64> {
+    #[cfg(test)]
+    pub(crate) fn bytes_on_disk(&self) -> io::Result<u64> {
         self.disk.database.bytes_on_disk()
     }
 }

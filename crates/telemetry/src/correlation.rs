@@ -26,7 +26,7 @@ impl CorrelationId {
 
     /// Extracts the trace id from a W3C `traceparent` header. Returns `None` if the header is invalid.
     #[must_use]
-    pub fn from_traceparent(header: &str) -> Option<Self> {
+    pub(crate) fn from_traceparent(header: &str) -> Option<Self> {
         let mut fields = header.trim().split('-');
         let version = fields.next()?;
         let trace = fields.next()?;

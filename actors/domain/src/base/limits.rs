@@ -8,8 +8,6 @@ pub const COMMAND_BYTES_MAX: usize = 256 * 1024;
 pub const EVENT_BYTES_MAX: usize = 512 * 1024;
 /// Bytes of one encoded definition: the limit leaves space for the rest of its command.
 pub const DEFINITION_BYTES_MAX: usize = 192 * 1024;
-/// Bytes of the longest part of a snapshot that releases up to 0.3.0 can read.
-pub const SNAPSHOT_PART_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Due occurrences that one fire command carries.
 pub const FIRES_PER_COMMAND_MAX: usize = 2_048;
@@ -22,13 +20,13 @@ pub const RESULTS_PER_COMMAND_MAX: usize = 1_024;
 /// Attempts that one command may grant; the leader continues with the rest.
 pub const GRANTS_PER_COMMAND_MAX: usize = 2_048;
 /// Attempts of a lost worker that one command revokes; the leader continues with the rest.
-pub const LOSSES_PER_COMMAND_MAX: usize = 512;
+pub(crate) const LOSSES_PER_COMMAND_MAX: usize = 512;
 /// Tasks of a tenant that one command deletes with it.
-pub const TENANT_TASKS_PER_COMMAND_MAX: usize = 10_000;
+pub(crate) const TENANT_TASKS_PER_COMMAND_MAX: usize = 10_000;
 /// Open executions that one task may have.
 pub const OPEN_EXECUTIONS_PER_TASK_MAX: usize = 1_000;
 /// The open executions of a task up to which jobs are accepted and timers fire.
-pub const JOBS_PER_TASK_MAX: usize = 1_000_000;
+pub(crate) const JOBS_PER_TASK_MAX: usize = 1_000_000;
 /// The jobs of one bulk start.
 pub const STARTS_PER_COMMAND_MAX: usize = 1_000;
 /// Maximum age of an occurrence that was due during a pause and still runs when its task is resumed.
@@ -43,11 +41,11 @@ pub const WAITS_PER_COMMAND_MAX: usize = 1_024;
 pub const BULK_TASKS_MAX: usize = 10_000;
 
 /// Executions that may be bound to one idempotency key.
-pub const EXECUTIONS_CHOSEN_MAX: usize = 1_000;
+pub(crate) const EXECUTIONS_CHOSEN_MAX: usize = 1_000;
 /// Nodes that may be drained at once, including nodes that were removed since.
-pub const DRAINED_NODES_MAX: usize = 1_024;
+pub(crate) const DRAINED_NODES_MAX: usize = 1_024;
 /// Keys that may be set for a node.
-pub const SETTINGS_MAX: usize = 4_096;
+pub(crate) const SETTINGS_MAX: usize = 4_096;
 /// Concurrent attempts on one worker.
 pub const SLOTS_MAX: u32 = 65_536;
 /// The highest `retry.max_attempts` that a definition may have.
@@ -57,7 +55,7 @@ pub const LOSSES_MAX: u32 = 1_000;
 /// The highest priority.
 pub const PRIORITY_MAX: u8 = 9;
 /// Tenants of one cluster.
-pub const TENANTS_MAX: usize = 100_000;
+pub(crate) const TENANTS_MAX: usize = 100_000;
 /// Tasks of one cluster.
 pub const TASKS_MAX: usize = 50_000_000;
 
@@ -81,7 +79,7 @@ pub const CALENDARS_MAX: usize = 1_000;
 /// Calendars that one task names.
 pub const CALENDARS_PER_TASK_MAX: usize = 16;
 /// Secrets of one tenant.
-pub const SECRETS_MAX: usize = 1_000;
+pub(crate) const SECRETS_MAX: usize = 1_000;
 /// Secrets and notification channels that one command re-encrypts.
 pub const REENCRYPTIONS_PER_COMMAND_MAX: usize = 128;
 /// Bytes of a secret's value.
@@ -91,29 +89,29 @@ pub const SECRET_OWNERS_MAX: usize = 64;
 /// API keys of one tenant.
 pub const API_KEYS_MAX: usize = 1_000;
 /// Replaced secrets of one API key that are still valid.
-pub const REPLACED_SECRETS_MAX: usize = 8;
+pub(crate) const REPLACED_SECRETS_MAX: usize = 8;
 /// Unexpired sessions of one user whose sign-out is remembered individually.
-pub const ENDED_SESSIONS_MAX: usize = 64;
+pub(crate) const ENDED_SESSIONS_MAX: usize = 64;
 /// Users of one tenant who have signed out of an unexpired session.
-pub const SIGNED_OUT_USERS_MAX: usize = 10_000;
+pub(crate) const SIGNED_OUT_USERS_MAX: usize = 10_000;
 /// Revoked tokens of one tenant that have not expired.
-pub const REVOKED_TOKENS_MAX: usize = 10_000;
+pub(crate) const REVOKED_TOKENS_MAX: usize = 10_000;
 /// Disabled users of one tenant, including its revoked API keys.
-pub const DISABLED_USERS_MAX: usize = 10_000;
+pub(crate) const DISABLED_USERS_MAX: usize = 10_000;
 /// Bytes of the name (`jti`) of a token.
 pub const TOKEN_ID_BYTES_MAX: usize = 256;
 /// Activities that one command records.
 pub const ACTIVITIES_PER_COMMAND_MAX: usize = 64;
 /// How long a token stays revoked after it expired: the clocks of nodes differ.
-pub const REVOKED_TOKEN_GRACE: Span = Span::hours(1);
+pub(crate) const REVOKED_TOKEN_GRACE: Span = Span::hours(1);
 /// Notifications of one tenant.
 pub const NOTIFICATIONS_MAX: usize = 200;
 /// Alert rules of one tenant.
-pub const ALERTS_MAX: usize = 200;
+pub(crate) const ALERTS_MAX: usize = 200;
 /// Alerts that one rule may have raised at once.
-pub const ALERTS_RAISED_MAX: usize = 1_000;
+pub(crate) const ALERTS_RAISED_MAX: usize = 1_000;
 /// Legal holds of one tenant.
-pub const LEGAL_HOLDS_MAX: usize = 1_000;
+pub(crate) const LEGAL_HOLDS_MAX: usize = 1_000;
 /// Pauses that one command ends.
 pub const PAUSES_PER_COMMAND_MAX: usize = 256;
 /// Notifications that one task names.
@@ -121,7 +119,7 @@ pub const NOTIFY_PER_TASK_MAX: usize = 16;
 /// Open incidents that one notification tracks. Further failing tasks are notified on every failure.
 pub const PROBLEMS_MAX: usize = 1_000;
 /// Further incidents that are not failures of tasks, so that a storm of failures cannot hide an alert.
-pub const RESERVED_INCIDENTS: usize = 200;
+pub(crate) const RESERVED_INCIDENTS: usize = 200;
 /// Signals that one command processes.
 pub const SIGNALS_PER_COMMAND_MAX: usize = 100;
 /// Bytes of the reason in a signal.
@@ -129,27 +127,27 @@ pub const SIGNAL_REASON_BYTES_MAX: usize = 1_024;
 /// Notifications whose deadlines one command processes.
 pub const NOTIFICATIONS_DUE_PER_COMMAND_MAX: usize = 8;
 /// A message is sent after this long without a further change.
-pub const MESSAGE_GATHER_PERIOD: Span = Span::seconds(1);
+pub(crate) const MESSAGE_GATHER_PERIOD: Span = Span::seconds(1);
 /// The longest delay of a message while changes keep arriving.
 pub const MESSAGE_DELAY_MAX: Span = Span::seconds(10);
 /// Changes in one message.
-pub const MESSAGE_ITEMS_MAX: usize = PROBLEMS_MAX;
+pub(crate) const MESSAGE_ITEMS_MAX: usize = PROBLEMS_MAX;
 /// Up to this many causes get a message each. More are a storm, and share one.
-pub const MESSAGE_CAUSES_APART_MAX: usize = 3;
+pub(crate) const MESSAGE_CAUSES_APART_MAX: usize = 3;
 /// Unsent notices of one event type in an outbox. Further ones are only counted.
-pub const OUTBOX_NOTICES_MAX: usize = 100;
+pub(crate) const OUTBOX_NOTICES_MAX: usize = 100;
 /// Above this many subjects, an outbox drops incidents that end before they were sent.
-pub const OUTBOX_SUBJECTS_MAX: usize = 2 * PROBLEMS_MAX;
+pub(crate) const OUTBOX_SUBJECTS_MAX: usize = 2 * PROBLEMS_MAX;
 /// Changes in the undelivered messages of one destination. The oldest are dropped.
-pub const UNDELIVERED_ITEMS_MAX: usize = MESSAGE_ITEMS_MAX;
+pub(crate) const UNDELIVERED_ITEMS_MAX: usize = MESSAGE_ITEMS_MAX;
 /// Minimum interval between two records of an API key's use.
 pub const API_KEY_USE_RECORD_INTERVAL: Span = Span::hours(1);
 /// Pools of one tenant.
-pub const POOLS_MAX: usize = 1_000;
+pub(crate) const POOLS_MAX: usize = 1_000;
 /// Members of one pool.
 pub const POOL_MEMBERS_MAX: usize = 100;
 /// Limits of one tenant.
-pub const LIMITS_MAX: usize = 1_000;
+pub(crate) const LIMITS_MAX: usize = 1_000;
 /// Pools that one task uses.
 pub const RESOURCES_PER_TASK_MAX: usize = 16;
 /// The highest failure threshold of a breaker.
@@ -161,13 +159,13 @@ pub const RATE_PERIOD_MIN: Span = Span(100);
 /// The longest period of a rate.
 pub const RATE_PERIOD_MAX: Span = Span::hours(24);
 /// Rate windows that one `RatesRenewed` record advances. Replaying stored records depends on this value.
-pub const WINDOWS_PER_RENEWAL_MAX: usize = 1_024;
+pub(crate) const WINDOWS_PER_RENEWAL_MAX: usize = 1_024;
 /// Tenants whose rates are renewed before one round of grants.
-pub const RENEWALS_PER_ROUND_MAX: usize = 16;
+pub(crate) const RENEWALS_PER_ROUND_MAX: usize = 16;
 /// Targets of one tenant that have breaker state.
-pub const BREAKERS_MAX: usize = 10_000;
+pub(crate) const BREAKERS_MAX: usize = 10_000;
 /// Queues of one tenant that are paused.
-pub const PAUSED_QUEUES_MAX: usize = 10_000;
+pub(crate) const PAUSED_QUEUES_MAX: usize = 10_000;
 /// Days and ranges of days of one calendar.
 pub const CALENDAR_DAYS_MAX: usize = 5_000;
 /// Bytes of the name of a day or range in a calendar.
@@ -177,7 +175,7 @@ pub const DAY_NAMES_BYTES_MAX: usize = 128 * 1024;
 /// Windows of one calendar, recurring and dated.
 pub const CALENDAR_WINDOWS_MAX: usize = 200;
 /// Future occurrences of one task that are manually skipped or moved.
-pub const OVERRIDES_PER_TASK_MAX: usize = 1_000;
+pub(crate) const OVERRIDES_PER_TASK_MAX: usize = 1_000;
 /// Bytes of definitions and values that one command reads to give jobs the current definition, apart from its first job.
 pub const REDEFINED_BYTES_MAX: usize = 256 * 1024;
 /// Instants of one backfill.
@@ -185,34 +183,34 @@ pub const BACKFILL_INSTANTS_MAX: usize = 10_000;
 /// Concurrent executions of one backfill.
 pub const BACKFILL_CONCURRENCY_MAX: u32 = 100;
 /// Backfills of one task that have not ended.
-pub const BACKFILLS_PER_TASK_MAX: usize = 10;
+pub(crate) const BACKFILLS_PER_TASK_MAX: usize = 10;
 /// Dependencies of one task.
 pub const AWAITED_PER_TASK_MAX: usize = 32;
 /// Dependents of one task.
-pub const SUCCESSORS_PER_TASK_MAX: usize = 64;
+pub(crate) const SUCCESSORS_PER_TASK_MAX: usize = 64;
 /// Tasks in one connected dependency graph.
 pub const CHAIN_TASKS_MAX: usize = 256;
 /// Length of the longest dependency path.
 pub const CHAIN_DEPTH_MAX: usize = 64;
 /// Units of one kind of work in one log entry: about one for each byte copied. The leader continues with the rest.
-pub const WORK_PER_ENTRY_MAX: usize = 1024 * 1024;
+pub(crate) const WORK_PER_ENTRY_MAX: usize = 1024 * 1024;
 /// Bytes of the definition of a task with parameters, up to which it is small, and can be started in bulk.
-pub const UNMETERED_DEFINITION_BYTES_MAX: usize = 4 * 1024;
+pub(crate) const UNMETERED_DEFINITION_BYTES_MAX: usize = 4 * 1024;
 /// Bytes of the definitions that one retry of a chain reads.
 pub(crate) const RETRIED_DEFINITIONS_BYTES_MAX: usize = 1024 * 1024;
 /// JSON tokens in the defaults of all executions that one bulk start or one retry of a chain opens. Any one definition has fewer.
 pub(crate) const DEFAULT_TOKENS_PER_COMMAND_MAX: usize = 200_000;
 /// Bytes of a value that an open execution holds, up to which it is neither counted nor shared.
-pub const SMALL_VALUE_BYTES_MAX: usize = 4 * 1024;
+pub(crate) const SMALL_VALUE_BYTES_MAX: usize = 4 * 1024;
 /// Bytes of larger parameter values in one tenant's open executions. Beyond them, the tenant is at its quota.
-pub const OPEN_VALUES_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const OPEN_VALUES_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Bytes of one tenant's open steps, beyond which further steps wait. Each counts with its definition, and with
 /// [`SMALL_VALUE_BYTES_MAX`] for everything else.
-pub const OPEN_STEPS_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const OPEN_STEPS_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Names in a workflow's `hosts`, times the steps that use them: each step has its own copy.
 pub const INHERITED_HOST_NAMES_MAX: usize = 100_000;
 /// Steps that one command begins or skips before format 23; the leader continues with the rest.
-pub const STEPS_PER_COMMAND_MAX: usize = 512;
+pub(crate) const STEPS_PER_COMMAND_MAX: usize = 512;
 /// Steps of one workflow.
 pub const WORKFLOW_STEPS_MAX: usize = CHAIN_TASKS_MAX;
 /// Items of one matrix.
@@ -222,7 +220,7 @@ pub const EXCLUSIONS_MAX: usize = 64;
 /// Approvals with an expression in one workflow. Each later step evaluates them again.
 pub const CONDITIONAL_APPROVALS_MAX: usize = 8;
 /// Bytes of the values of one matrix.
-pub const MATRIX_BYTES_MAX: usize = 192 * 1024;
+pub(crate) const MATRIX_BYTES_MAX: usize = 192 * 1024;
 /// Items of one matrix that are open at once, also the highest `max_parallel`.
 pub const MATRIX_PARALLEL_MAX: u32 = 1_000;
 /// Bytes of a run's title. A longer one is shortened.
@@ -230,7 +228,7 @@ pub const TITLE_BYTES_MAX: usize = 200;
 /// How many calls may be nested.
 pub const CALL_DEPTH_MAX: usize = 8;
 /// How many items of a matrix of calls are open at once by default.
-pub const CALLS_PARALLEL: u32 = 100;
+pub(crate) const CALLS_PARALLEL: u32 = 100;
 /// Schedules of one task.
 pub const SCHEDULES_MAX: usize = 16;
 /// Bytes of the result of a step from which a matrix comes, and of all results of a matrix that a step reads.
@@ -244,11 +242,11 @@ pub const AGENTS_MAX: usize = 20_000;
 /// Bytes of an agent's name.
 pub const AGENT_NAME_BYTES_MAX: usize = 64;
 /// Valid join tokens of one tenant.
-pub const JOIN_TOKENS_MAX: usize = 1_000;
+pub(crate) const JOIN_TOKENS_MAX: usize = 1_000;
 /// Agents or attempts whose condition one command changes.
 pub const AGENT_CHANGES_PER_COMMAND_MAX: usize = 1_024;
 /// Occurrences of one task that are lent and have no outcome.
-pub const LENT_OCCURRENCES_MAX: usize = 4_096;
+pub(crate) const LENT_OCCURRENCES_MAX: usize = 4_096;
 /// Outcomes of lent occurrences in one request of an agent.
 pub const LENT_OUTCOMES_PER_REQUEST_MAX: usize = 32;
 /// Bytes of the names of one run's hosts. They must fit into the command that retries the run.
@@ -281,9 +279,9 @@ pub const ATTENDANCE_GRACE: Span = Span::seconds(10);
 /// Queues whose attendance one command ends.
 pub const ATTENDANCES_PER_COMMAND_MAX: usize = 64;
 /// Deadlines that one command checks.
-pub const DEADLINES_PER_COMMAND_MAX: usize = 512;
+pub(crate) const DEADLINES_PER_COMMAND_MAX: usize = 512;
 /// Occurrences of one task that wait for their deadline: its open executions, and as many that have ended.
-pub const WATCHES_PER_TASK_MAX: usize = 2 * OPEN_EXECUTIONS_PER_TASK_MAX;
+pub(crate) const WATCHES_PER_TASK_MAX: usize = 2 * OPEN_EXECUTIONS_PER_TASK_MAX;
 /// The shortest lease of an external worker.
 pub const LEASE_MIN: Span = Span::seconds(1);
 /// The longest lease of an external worker.
@@ -314,13 +312,13 @@ pub const POINTER_BYTES_MAX: usize = 1_024;
 /// Listening tasks that one command matches an event against; the leader continues with the rest.
 pub const LISTENERS_PER_COMMAND_MAX: usize = 512;
 /// Events of one tenant that are being dispatched or have open executions.
-pub const EVENTS_KEPT_MAX: usize = 10_000;
+pub(crate) const EVENTS_KEPT_MAX: usize = 10_000;
 /// Executions of an event that are listed in the response to its publisher.
-pub const EVENT_EXECUTIONS_LISTED_MAX: usize = 20;
+pub(crate) const EVENT_EXECUTIONS_LISTED_MAX: usize = 20;
 /// Inputs that an execution takes from its cause.
 pub const INPUTS_MAX: usize = 64;
 /// Bytes of an action's JSON after its inputs are inserted.
-pub const RESOLVED_BYTES_MAX: usize = DEFINITION_BYTES_MAX;
+pub(crate) const RESOLVED_BYTES_MAX: usize = DEFINITION_BYTES_MAX;
 
 /// The shortest distance between two instants of an interval.
 pub const INTERVAL_MIN: Span = Span::seconds(1);

@@ -11,7 +11,7 @@ pub fn distance(left: &str, right: &str) -> usize {
 
 /// Returns the [`distance`] if it is at most `limit`. Texts whose lengths differ by more are not compared.
 #[must_use]
-pub fn distance_within(left: &str, right: &str, limit: usize) -> Option<usize> {
+pub(crate) fn distance_within(left: &str, right: &str, limit: usize) -> Option<usize> {
     if left.len().abs_diff(right.len()) > limit {
         return None;
     }

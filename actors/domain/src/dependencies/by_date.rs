@@ -27,7 +27,7 @@ use crate::tasks::sealed::Sealed;
 /// How long the state remembers the successes of a date, and the joins that have run for it.
 pub const KEPT_DAYS: i32 = 400;
 /// The answers or warnings in one command.
-pub const PLANS_PER_COMMAND_MAX: usize = 64;
+pub(crate) const PLANS_PER_COMMAND_MAX: usize = 64;
 /// The tasks of one rerun.
 pub const RERUN_TASKS_MAX: usize = 256;
 /// The successes in one [`DateRequest::Recall`].

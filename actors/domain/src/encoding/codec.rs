@@ -212,7 +212,10 @@ fn read<T: DeserializeOwned>(what: &'static str, version: u8, input: Input<'_>) 
 ///
 /// # Errors
 /// [`CodecError`], which names `what`.
-pub fn decode_prefix<'b, T: Deserialize<'b>>(what: &'static str, bytes: &'b [u8]) -> Result<T, CodecError> {
+pub(crate) fn decode_prefix<'b, T: Deserialize<'b>>(
+    what: &'static str,
+    bytes: &'b [u8],
+) -> Result<T, CodecError> {
     let (&version, body) = bytes.split_first().ok_or(CodecError::Empty { what })?;
     check_version(what, version)?;
     let read = since::with_version(version, || bincode::serde::borrow_decode_from_slice(body, standard()));

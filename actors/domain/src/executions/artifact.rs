@@ -58,7 +58,7 @@ impl Artifact {
 
     /// The digest that an approval covers: that of a file's content, or of a link's target after `link:`.
     #[must_use]
-    pub fn covered_digest(&self) -> Hash {
+    pub(crate) fn covered_digest(&self) -> Hash {
         self.link.as_ref().map_or(self.sha256, |target| Hash::of_all(&[b"link:", target.as_bytes()]))
     }
 }

@@ -27,9 +27,9 @@ use crate::messages::response::Rejection;
 /// Executions in one batch.
 pub const BATCH_MAX: usize = 256;
 /// Running operations of one tenant.
-pub const RUNNING_MAX: usize = 16;
+pub(crate) const RUNNING_MAX: usize = 16;
 /// Ended operations of one tenant that the state keeps.
-pub const ENDED_MAX: usize = 32;
+pub(crate) const ENDED_MAX: usize = 32;
 
 /// What an operation does to each execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -187,7 +187,7 @@ pub fn stop(execution: &Execution, cause: CancelCause) -> Option<Event> {
 /// Decides the effect of an expired timer. A proposal for an earlier wait, or one that comes too soon,
 /// changes nothing.
 #[must_use]
-pub fn timer_expired(execution: &Execution, wait: Wait, now: Timestamp) -> Option<Event> {
+pub(crate) fn timer_expired(execution: &Execution, wait: Wait, now: Timestamp) -> Option<Event> {
     execution.waits().find(|(until, waits_for)| *waits_for == wait && *until <= now)?;
     let task = execution.task;
     let id = execution.id;

@@ -39,7 +39,7 @@ pub enum FailureClass {
 impl FailureClass {
     /// Whether an attempt with this failure class never reached its target.
     #[must_use]
-    pub fn is_unsent(self) -> bool {
+    pub(crate) fn is_unsent(self) -> bool {
         matches!(self, Self::Inputs | Self::NotAllowed)
     }
 

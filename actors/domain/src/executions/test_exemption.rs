@@ -17,11 +17,11 @@ use crate::messages::command::Request;
 use crate::state::footprint::footprint;
 
 /// The quarantined cases of a task.
-pub const QUARANTINES_MAX: usize = 200;
+pub(crate) const QUARANTINES_MAX: usize = 200;
 /// The excluded runs of a task. A further one replaces the oldest.
 pub const EXCLUSIONS_MAX: usize = 100;
 /// The text of a task's exemptions. They must fit beside its definition into the command that restores it.
-pub const EXEMPTIONS_BYTES_MAX: usize = 40 * 1024;
+pub(crate) const EXEMPTIONS_BYTES_MAX: usize = 40 * 1024;
 
 /// The case or run that is exempt.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -15,12 +15,12 @@ use crate::tasks::sealed::Sealed;
 /// The path of the artifact that holds the parsed results of an attempt.
 pub const RESULTS_PATH: &str = ".escapement/test-results.json";
 /// The error of a worker's or target's success that does not show that the failed cases have passed.
-pub const UNREPORTED_RETRY: &str =
+pub(crate) const UNREPORTED_RETRY: &str =
     "reported as succeeded, but the retry of failed test cases had no test report";
 /// Bytes of one part of a record.
 pub const PART_BYTES_MAX: usize = 192 * 1024;
 /// Runs of a task that wait to be recorded. Beyond that, the oldest is left out of the history.
-pub const UNRECORDED_RUNS_MAX: usize = 1_000;
+pub(crate) const UNRECORDED_RUNS_MAX: usize = 1_000;
 
 /// Whether the artifacts of an attempt include test results.
 #[must_use]

@@ -24,7 +24,7 @@ use crate::state::footprint::footprint;
 /// Bytes of an expression's text.
 pub const EXPRESSION_BYTES_MAX: usize = 2_048;
 /// How deep parentheses, arguments and `!` may be nested.
-pub const EXPRESSION_DEPTH_MAX: usize = 16;
+pub(crate) const EXPRESSION_DEPTH_MAX: usize = 16;
 /// How often an expression may refer to a value. Each time can read all of it.
 pub const EXPRESSION_PATHS_MAX: usize = 32;
 /// The cost of one node besides the bytes that it reads.

@@ -34,7 +34,7 @@ pub const KUBERNETES_FACT: &str = "kubernetes";
 /// and finds supervisors that its journal lacks.
 pub const SCRIPTS_FACT: &str = "scripts";
 /// How long an attempt on an agent may be out of contact, unless its task sets `lost_after`.
-pub const LOST_AFTER: Span = Span::minutes(10);
+pub(crate) const LOST_AFTER: Span = Span::minutes(10);
 
 /// Labels by name.
 pub type Labels = BTreeMap<Arc<str>, Arc<str>>;

@@ -30,7 +30,7 @@ pub struct Hosts {
 
 impl Hosts {
     /// The default `wait` with `run: each`, so that one dead host cannot keep a run open for ever.
-    pub const WAIT_OF_EACH: Span = Span::hours(1);
+    pub(crate) const WAIT_OF_EACH: Span = Span::hours(1);
 
     /// Whether each host gets its own execution.
     #[must_use]

@@ -53,7 +53,7 @@ use crate::tasks::scheduling_rules::Requirement;
 
 /// The next execution to grant and its worker; `None` if nothing can be granted.
 #[must_use]
-pub fn next_grant(queue: &Queue, workers: &Workers) -> Option<(ExecutionId, NodeId, Incarnation)> {
+pub(crate) fn next_grant(queue: &Queue, workers: &Workers) -> Option<(ExecutionId, NodeId, Incarnation)> {
     if queue.is_empty() {
         return None;
     }

@@ -14,9 +14,9 @@ use crate::messages::record::Hash;
 use crate::tasks::sealed::Sealed;
 
 /// Hooks of one tenant.
-pub const HOOKS_MAX: usize = 100;
+pub(crate) const HOOKS_MAX: usize = 100;
 /// The latest delivery ids that a hook remembers.
-pub const DELIVERY_IDS_MAX: usize = 10_000;
+pub(crate) const DELIVERY_IDS_MAX: usize = 10_000;
 /// The payload that a delivery publishes, in bytes.
 pub const PAYLOAD_BYTES_MAX: usize = 64 * 1024;
 

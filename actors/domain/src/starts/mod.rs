@@ -23,4 +23,4 @@ pub const DELAY_MAX: Span = Span::hours(366 * 24);
 /// Bytes of the reason for overriding a calendar.
 pub const REASON_BYTES_MAX: usize = 1_024;
 /// The requesters of one job with a key.
-pub const REQUESTERS_MAX: usize = 1_000;
+pub(crate) const REQUESTERS_MAX: usize = 1_000;

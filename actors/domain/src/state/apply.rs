@@ -7,21 +7,19 @@ use super::ClusterState;
 use super::budget::{RECORD_COST, Work, placement_cost};
 use super::deduplication::{DIGEST_BYTES, Recalled};
 use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::limits::{EXECUTIONS_CHOSEN_MAX, GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
+use crate::base::limits::{GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
 use crate::base::timestamp::{Stamp, Timestamp};
 use crate::encoding::capability::Capability;
 use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Holder, Occurrence};
-use crate::messages::command::Request::{self, JoinWorker};
-use crate::messages::command::{Client, Command, ExecutionSelection, Origin};
+use crate::messages::command::Request::{self};
+use crate::messages::command::{Client, Command, Origin};
 use crate::messages::event::{CorrectionEvent, Event};
 use crate::messages::record::{Record, RecordHeader, StreamLink, version_of};
 use crate::messages::response::{Accepted, CommandResponse, Rejection};
 use crate::placement::next_grant;
-use crate::starts::{BackfillValues, FireKind, StartSource};
 use crate::tasks::state::Stream;
 use crate::tenants::rules::memory_limits::KEPT_REJECTION_BYTES_MAX;
-use crate::workflows::WorkflowRequest;
 
 impl ClusterState {
     /// Applies one committed command of the entry at `index` and appends its records to those of the entry.
@@ -144,10 +142,6 @@ fn likely_slot(event: &Event, open: Option<&Arc<Execution>>) -> Option<u32> {
 }
 
 /// The rejection for a request that cannot be scheduled.
-fn unschedulable(pointer: &Arc<str>, detail: &Arc<str>) -> Rejection {
-    Rejection::Unschedulable { pointer: pointer.clone(), detail: detail.clone() }
-}
-
 impl<'a> ApplyContext<'a> {
     pub(crate) fn new(
         replica: &'a mut ClusterState,
@@ -392,144 +386,8 @@ impl<'a> ApplyContext<'a> {
         self.record(self.tenant, event);
     }
 
-    fn execute(&mut self, request: &Request) -> Result<Accepted, Rejection> {
-        match request {
-            Request::CreateTasks(tasks) => self.create(tasks),
-            Request::UpdateTask { task, expected_version, rules, definition, next } => {
-                self.update_alone(*task, *expected_version, rules, definition, *next)
-            }
-            Request::PauseTask { task, terms } => self.pause(*task, terms),
-            Request::ResumeTask { task } => self.resume(*task),
-            Request::DeleteTask { task, expected_version } => self.delete(*task, *expected_version),
-            Request::RunTask { task } => self.run(*task, StartSource::Manual, &[None]),
-            Request::ChangeOccurrence { task, at, change } => self.change_occurrence(*task, *at, *change),
-            Request::CancelExecution { execution } => self.cancel(*execution),
-            Request::RetryExecution(reopening) => self.retry(reopening),
-            Request::Fire(items) => self.fire(items, &[], FireKind::Due),
-            Request::WaitsOver(waits) => self.waits_over(waits),
-            JoinWorker { node, incarnation: id, slots, offers } => self.join(*node, *id, *slots, offers),
-            Request::DrainWorker { node, incarnation } => self.drain(*node, *incarnation),
-            Request::LoseWorker { node, incarnation } => self.lose(*node, *incarnation),
-            Request::SetNodeLease { lease, .. } => Ok(self.set_node_lease(*lease)),
-            Request::Report(report) => self.report(report),
-            Request::AdvanceWindow { commands, keys } => Ok(self.advance_window(*commands, *keys)),
-            Request::Continue => Ok(self.continue_pending_work()),
-            Request::StageTasks { bulk, part, tasks } => self.stage(*bulk, *part, tasks),
-            Request::CommitStaged { bulk, parts } => self.commit_staged(*bulk, *parts),
-            Request::AbandonStaged { bulk } => self.abandon_staged(*bulk),
-            Request::FireMoved(items) => self.fire_moved(items),
-            Request::MissMoved(items) => self.miss_moved(items),
-            Request::Backfill { task, instants, concurrency } => self.backfill(
-                StartSource::Backfill,
-                *task,
-                instants,
-                *concurrency,
-                &BackfillValues::default(),
-            ),
-            Request::PublishEvent { name, payload } => self.publish(name, payload),
-            Request::CancelBackfill { task, backfill } => self.cancel_backfill(*task, *backfill),
-            Request::PutCalendar { name, calendar } => self.put_calendar(name, calendar),
-            Request::DeleteCalendar { name } => self.delete_calendar(name),
-            Request::PutGate { gate, capacity } => self.put_gate(gate, *capacity),
-            Request::PutRateLimit { gate, capacity, rate, .. } => {
-                self.put_limit(gate, *capacity, Some(*rate), false)
-            }
-            Request::DeleteGate { gate } => self.delete_limit(gate),
-            Request::PauseQueue { queue, paused } => self.pause_queue(queue, *paused),
-            Request::SetPriority { execution, priority } => self.set_priority(*execution, *priority),
-            Request::SetBreaker { target, open } => self.set_breaker(target, *open),
-            Request::BreakersDue(due) => self.breakers_due(due),
-            Request::Replan(items) => self.replan(items),
-            Request::AdoptZoneData { version } => Ok(self.adopt_zone_data(version)),
-            Request::AdoptFormat { version, .. } => Ok(self.adopt_format(*version)),
-            Request::CorrectClock { to, .. } => Ok(self.correct_clock(*to)),
-            Request::SetTasksBack { items, .. } => self.rewind_tasks(items),
-            Request::CancelRun { run } => self.cancel_run(*run),
-            Request::RetryRun(recalled) => self.retry_run(recalled),
-            Request::ChooseExecutions(selection) => choose(selection),
-            Request::DrainNode { node, drained } => self.drain_node(*node, *drained),
-            Request::Refuse { pointer, detail } => Err(unschedulable(pointer, detail)),
-            Request::Lease { .. }
-            | Request::CompleteAttempt { .. }
-            | Request::CompleteWithArtifacts(..)
-            | Request::ReportProgress { .. }
-            | Request::HandBack { .. } => self.worker_request(request),
-            Request::NoteWaits(firsts, _) => self.note_waits(firsts),
-            Request::RecordTests(part, _) => self.record_tests(part),
-            Request::CompleteAttempts(completions, _) => self.complete_all(completions),
-            Request::EndLeases(ends) => self.end_leases(ends),
-            Request::Take(claim) => self.take_one(claim),
-            Request::AttendanceOver(over) => self.end_attendance(over),
-            Request::Security(request) => self.apply_security_request(request),
-            Request::Notification(request) => self.notify(request),
-            Request::LegalHold(request) => self.hold(request),
-            Request::Hook(request, _) => self.hook(request),
-            Request::Timer(request, _) => self.timer(request),
-            Request::Shard(request, _) => self.shard(request),
-            Request::CheckShard { shard, check, .. } => Ok(self.check_shard(shard, *check)),
-            Request::ExpireTasks(slots, _) => self.expire_tasks(slots),
-            Request::Agent(request, _) => self.agent(request),
-            Request::Alert(request) => self.alert(request),
-            Request::Memory(request, _) => Ok(self.memory(*request)),
-            Request::Start(request, _) => self.start_request(request),
-            Request::Bulk(request, _) => self.bulk_request(request),
-            Request::Exemption { change, task, .. } => self.change_exemption(*task, change),
-            Request::DrainAgent { name, terms, .. } => self.drain_agent(name, Some(terms)),
-            Request::Resolve { task, at, reason, .. } => self.resolve_occurrence(*task, *at, reason),
-            Request::ChangeOwner { task, owner, version, .. } => self.change_owner(*task, owner, *version),
-            Request::Date(request, _) => self.date_request(request),
-            Request::Redefine { task, version, jobs, .. } => self.redefine(*task, *version, jobs),
-            Request::PutPool { name, capacity, members, .. } => self.put_pool(name, *capacity, Some(members)),
-            Request::SkipStep { run, skip, .. } => self.skip_waiting_step(*run, skip),
-            Request::EndDrains(now, _) => Ok(self.end_drains(*now)),
-            Request::Quota(request) => self.put_quota(request),
-            Request::DeleteTenant(request) => self.delete_tenant(&request.tenant),
-            Request::TellSettings(reported) => self.record_settings(reported.node, &reported.settings),
-            Request::EndPauses { items, .. } => self.end_pauses(items),
-            Request::ChangeTasks(changes) => self.change_tasks(changes),
-            Request::CheckDeadlines { checks, .. } => self.check_deadlines(checks),
-            Request::ReportQueues { unattended, attended, .. } => self.report_queues(unattended, attended),
-            Request::Monitor(request) => self.monitor(request),
-            Request::Workflow(request, _) => self.workflow_request(request),
-        }
-    }
-
-    fn worker_request(&mut self, request: &Request) -> Result<Accepted, Rejection> {
-        match request {
-            Request::Lease { queue, worker, most, lease, wait } => {
-                self.lease(queue, &Holder::Outside { worker: worker.clone(), lease: *lease }, *most, *wait)
-            }
-            Request::CompleteAttempt { execution: id, token, outcome } => {
-                self.complete(*id, *token, outcome, &[])
-            }
-            Request::CompleteWithArtifacts(delivery, _) => {
-                let (id, token, outcome, artifacts) = &**delivery;
-                self.complete(*id, *token, outcome, artifacts)
-            }
-            Request::ReportProgress { execution, token, percent, message, of_node } => {
-                self.progress(*execution, *token, *of_node, *percent, message.clone())
-            }
-            Request::HandBack { execution, token, reason, .. } => {
-                self.hand_back(*execution, *token, Some(reason))
-            }
-            _ => unreachable!("`execute` passes only these requests"),
-        }
-    }
-
-    fn workflow_request(&mut self, request: &WorkflowRequest) -> Result<Accepted, Rejection> {
-        match request {
-            WorkflowRequest::Run { task, parameters } => {
-                self.run(*task, StartSource::Manual, &[Some(parameters.clone())])
-            }
-            WorkflowRequest::RunMany { task, parameters, .. } => {
-                self.run(*task, StartSource::Bulk, parameters)
-            }
-            WorkflowRequest::Decide(decision) => self.decide_approval(decision),
-        }
-    }
-
     /// Continues work that earlier commands left over.
-    fn continue_pending_work(&mut self) -> Accepted {
+    pub(super) fn continue_pending_work(&mut self) -> Accepted {
         self.continue_bulks();
         self.revoke_lost_attempts();
         self.continue_events();
@@ -538,7 +396,7 @@ impl<'a> ApplyContext<'a> {
         Accepted::Done
     }
 
-    fn adopt_zone_data(&mut self, version: &Arc<str>) -> Accepted {
+    pub(super) fn adopt_zone_data(&mut self, version: &Arc<str>) -> Accepted {
         if *version != self.replica.zone_data {
             self.record(TenantId::CLUSTER, Event::ZoneDataAdopted(version.clone()));
         }
@@ -590,13 +448,6 @@ impl<'a> ApplyContext<'a> {
             self.metered(Work::Grants, |it| it.record_attempt(tenant, task, execution, attempt, holder));
         }
     }
-}
-
-/// Returns the executions bound to a client's idempotency key. The only effect is that the response is
-/// remembered.
-fn choose(selection: &ExecutionSelection) -> Result<Accepted, Rejection> {
-    check_limit("executions in one choice", selection.executions.len(), EXECUTIONS_CHOSEN_MAX)?;
-    Ok(Accepted::Chosen(selection.clone()))
 }
 
 pub(crate) fn check_limit(what: &'static str, found: usize, limit: usize) -> Result<(), Rejection> {

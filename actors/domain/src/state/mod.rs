@@ -12,7 +12,7 @@
 //!
 //! | modules | purpose |
 //! | --- | --- |
-//! | `apply`, `evolve` | applying a command (deduplicate, decide, record, grant), and applying a record, which cannot fail |
+//! | `apply`, `dispatch`, `evolve` | applying a command (deduplicate, decide, record, grant), and applying a record, which cannot fail |
 //! | `slots`, `index`, `interning` | tasks in shared chunks, their index by ID, and deduplication of values that many tasks share |
 //! | `deduplication`, `responses` | cached responses for repeated commands |
 //! | `footprint`, `accounts` | the memory that each stored type counts for, and what each tenant holds |
@@ -26,6 +26,7 @@ pub(crate) mod apply;
 pub mod budget;
 pub mod corrections;
 pub mod deduplication;
+mod dispatch;
 pub(crate) mod evolve;
 pub mod fencing;
 pub(crate) mod footprint;

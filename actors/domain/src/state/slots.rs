@@ -16,7 +16,7 @@ use crate::tasks::sealed::Sealed;
 use crate::tasks::state::{Phase, Task};
 
 /// Tasks of one chunk.
-pub const CHUNK: usize = 128;
+pub(crate) const CHUNK: usize = 128;
 
 /// Tasks by slot.
 #[derive(Clone, Debug, Default)]
@@ -198,7 +198,7 @@ impl Slots {
 
     /// Rebuilds the slots from their chunks.
     #[must_use]
-    pub fn from_chunks(chunks: Vec<Chunk>) -> Self {
+    pub(crate) fn from_chunks(chunks: Vec<Chunk>) -> Self {
         let mut slots = Self::default();
         for chunk in chunks {
             for place in &chunk.0 {

@@ -153,11 +153,12 @@ impl Read for PartReader<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::limits::SNAPSHOT_PART_BYTES_MAX;
     use crate::tasks::sealed::Sealed;
 
     #[test]
     fn a_part_beyond_the_limit_of_earlier_releases_is_read() {
+        // The longest part that releases up to 0.3.0 could read.
+        const SNAPSHOT_PART_BYTES_MAX: usize = 256 * 1024 * 1024;
         let items = vec![Sealed::in_clear(vec![7; PART_BYTES]); SNAPSHOT_PART_BYTES_MAX / PART_BYTES + 1];
         let mut bytes = Vec::new();
         PartWriter::new(&mut bytes, codec::OLDEST, PART_BYTES).put(&items).expect("memory");

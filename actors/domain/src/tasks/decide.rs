@@ -32,7 +32,7 @@ pub type OpenExecutions = BTreeMap<ExecutionId, Arc<Execution>>;
 ///
 /// # Errors
 /// [`Rejection::Unschedulable`].
-pub fn is_ever_due(new: &NewTask, now: Timestamp) -> Result<(), Rejection> {
+pub(crate) fn is_ever_due(new: &NewTask, now: Timestamp) -> Result<(), Rejection> {
     let (pointer, detail) = match new.rules.timing {
         _ if new.next.is_some() => return Ok(()),
         Timing::Unscheduled => return Ok(()),
@@ -158,7 +158,7 @@ fn changed(task: &Task, item: &Due, change: Override) -> Event {
 
 /// Decides a moved occurrence whose new time has come. Returns no events if nothing changes.
 #[must_use]
-pub fn fire_moved(task: &Task, open: &OpenExecutions, at: Timestamp, now: Timestamp) -> Vec<Event> {
+pub(crate) fn fire_moved(task: &Task, open: &OpenExecutions, at: Timestamp, now: Timestamp) -> Vec<Event> {
     let Some(Override::Move { to, done: false }) = task.activity.overrides.get(&at) else {
         return Vec::new();
     };
@@ -177,7 +177,7 @@ pub fn fire_moved(task: &Task, open: &OpenExecutions, at: Timestamp, now: Timest
 /// Decides that an occurrence which was moved into a pause is missed, before the task changes. Empty when it
 /// changes nothing.
 #[must_use]
-pub fn miss_moved(task: &Task, at: Timestamp, now: Timestamp) -> Vec<Event> {
+pub(crate) fn miss_moved(task: &Task, at: Timestamp, now: Timestamp) -> Vec<Event> {
     match task.activity.overrides.get(&at) {
         Some(Override::Move { to, done: false }) if task.phase() == Phase::Paused && *to <= now => {
             vec![skipped(task, Occurrence::Moved(at), *to, task.next, SkipReason::Missed)]
@@ -314,7 +314,7 @@ pub fn follow(
 
 /// Decides whether an event starts a task. Returns no events if it does not match or the task is not active.
 #[must_use]
-pub fn match_event(
+pub(crate) fn match_event(
     task: &Task,
     open: &OpenExecutions,
     event: CommandId,
@@ -332,7 +332,7 @@ pub fn match_event(
 
 /// Replaces a scheduled execution and its side effects with a skip, for a reason external to the task.
 #[must_use]
-pub fn skip_run(events: Vec<Event>, following: Option<Timestamp>, reason: SkipReason) -> Vec<Event> {
+pub(crate) fn skip_run(events: Vec<Event>, following: Option<Timestamp>, reason: SkipReason) -> Vec<Event> {
     let run = events.iter().find(|event| matches!(event, Event::TaskScheduled { .. }));
     let Some(Event::TaskScheduled { slot, task, execution, occurrence, scheduled_at, task_version, .. }) =
         run
@@ -461,7 +461,7 @@ fn released(waiting: &Execution, cause: ReleaseCause) -> Event {
 
 /// Decides whether a task is paused for consecutive failures. Due occurrences are settled first.
 #[must_use]
-pub fn pause_if_failing(task: &Task, now: Timestamp) -> Option<Event> {
+pub(crate) fn pause_if_failing(task: &Task, now: Timestamp) -> Option<Event> {
     let most = task.rules.pause_after_failures?;
     let pauses = task.failures >= most && task.phase() == Phase::Active && nothing_overdue(task, now).is_ok();
     let cause = PauseCause::Failures { count: task.failures };
@@ -473,7 +473,7 @@ pub fn pause_if_failing(task: &Task, now: Timestamp) -> Option<Event> {
 ///
 /// # Errors
 /// [`Rejection::Overdue`]: the proposer recomputes the first instant and retries.
-pub fn check_first_instant_unsettled(
+pub(crate) fn check_first_instant_unsettled(
     task: &Task,
     first: Option<Timestamp>,
     stamped: Timestamp,

@@ -69,7 +69,7 @@ impl Listening {
 
     /// The position among [all](Self::all) of the first filter that an event matches.
     #[must_use]
-    pub fn first_match(&self, name: &str, payload: &Json, published_at: Timestamp) -> Option<usize> {
+    pub(crate) fn first_match(&self, name: &str, payload: &Json, published_at: Timestamp) -> Option<usize> {
         self.all().position(|it| *it.name == *name && it.is_met_by(payload, published_at))
     }
 

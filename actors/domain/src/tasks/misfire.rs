@@ -85,7 +85,7 @@ pub fn may_still_fire(task: &Task, due: Timestamp, is_latest: bool, now: Timesta
 impl Misfire {
     /// Whether a host runs a lent occurrence that is `late`. `is_latest` says that no later one is due.
     #[must_use]
-    pub fn runs_lent(&self, late: Span, is_latest: bool) -> bool {
+    pub(crate) fn runs_lent(&self, late: Span, is_latest: bool) -> bool {
         late <= self.grace
             || match self.policy {
                 MisfirePolicy::Skip => false,

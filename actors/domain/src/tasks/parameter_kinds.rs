@@ -43,7 +43,7 @@ impl ParameterKind {
 
     /// The kind of a schema, which is compact JSON.
     #[must_use]
-    pub fn of_schema(schema: &str) -> Self {
+    pub(crate) fn of_schema(schema: &str) -> Self {
         // Every attempt asks, so most schemas are ruled out without parsing.
         let has = |keyword: &str, pair: &str, value: &str| {
             schema.contains(pair)

@@ -152,7 +152,7 @@ impl Timetable {
     /// The last instant strictly before `before` that no calendar forbids, even if it is before `start_at`. `None` too when
     /// none is found among a hundred thousand.
     #[must_use]
-    pub fn last_allowed_before(&self, before: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn last_allowed_before(&self, before: Timestamp) -> Option<Timestamp> {
         let mut lookup = CalendarLookup::default();
         let mut steps = 0..SEARCH_STEPS_MAX;
 

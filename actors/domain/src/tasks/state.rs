@@ -219,7 +219,7 @@ impl Task {
     }
 
     /// Counts a run. The last allowed run also drops pending moved occurrences.
-    pub fn count_runs(&mut self, runs: u32) {
+    pub(crate) fn count_runs(&mut self, runs: u32) {
         self.runs = self.runs.saturating_add(runs);
         if runs > 0 && self.rules.max_runs.is_some_and(|most| self.runs >= most) {
             self.drop_moves();
@@ -228,7 +228,7 @@ impl Task {
 
     /// Drops moved occurrences that have not run. Completed moves and skips are kept, so that they do not run
     /// if `max_runs` is raised later.
-    pub fn drop_moves(&mut self) {
+    pub(crate) fn drop_moves(&mut self) {
         if !self.activity.overrides.is_empty() {
             self.change_overrides(|overrides| {
                 overrides.retain(|_, change| !matches!(change, Override::Move { done: false, .. }));

@@ -12,7 +12,7 @@ use crate::state::footprint::footprint;
 /// The prefix of a subject that is a group of the identity provider.
 pub const GROUP_SUBJECT: &str = "group:";
 /// Grants of one tenant. Every request of the tenant searches them.
-pub const GRANTS_MAX: usize = 1_000;
+pub(crate) const GRANTS_MAX: usize = 1_000;
 
 /// A role on the tasks that have all of some labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,6 +19,6 @@ pub const KEY_BYTES_MAX: usize = 255;
 /// Timers that one command sets.
 pub const SETS_PER_COMMAND_MAX: usize = 1_024;
 /// Pending timers in a cluster.
-pub const PENDING_MAX: usize = 50_000_000;
+pub(crate) const PENDING_MAX: usize = 50_000_000;
 /// Open executions of one task's timers. Further due timers stay pending, where they take far less memory.
-pub const OPEN_PER_TASK_MAX: usize = 10_000;
+pub(crate) const OPEN_PER_TASK_MAX: usize = 10_000;

@@ -88,7 +88,7 @@ pub enum SkipRefusal {
 impl PlannedStep {
     /// Why no operator can skip it, whatever its state is.
     #[must_use]
-    pub fn skip_refusal(&self) -> Option<SkipRefusal> {
+    pub(crate) fn skip_refusal(&self) -> Option<SkipRefusal> {
         if self.step.approval().is_some() {
             Some(SkipRefusal::Approval)
         } else if self.is_set_up() {

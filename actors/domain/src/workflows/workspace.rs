@@ -86,7 +86,7 @@ impl Workspace {
     /// The name of the set-up step.
     pub const SET_UP_STEP: &'static str = "workspace";
     /// The name of the step with the action of a task that has a workspace but no steps.
-    pub const MAIN_STEP: &'static str = "main";
+    pub(crate) const MAIN_STEP: &'static str = "main";
     /// The program that checks out.
     pub const GIT: &'static str = "git";
     /// The error of a step without its directory begins with this.

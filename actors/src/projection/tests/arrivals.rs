@@ -198,13 +198,13 @@ fn a_log_with_an_arrival_is_pruned() {
 }
 
 #[test]
-fn a_copy_is_not_counted_for_the_cluster() {
+fn a_tenant_keeps_its_statistics_after_its_handover() {
     local(async {
         let mut source = cluster_with("acme", 1);
         fires(&mut source, 4);
         step(&mut source, ShardStep::Start("west".into()));
         step(&mut source, ShardStep::HandOver { copied: 0 });
         let (projections, _) = written(&source).await;
-        assert_eq!((projections.statistics(ACME).fires(), projections.statistics_of_all().fires()), (2, 0));
+        assert_eq!(projections.statistics(ACME).fires(), 2);
     });
 }

@@ -399,7 +399,7 @@ fn lateness_and_fires_are_counted() {
         }
         world.client("acme", Request::RunTask { task: TaskId(1) }).expect("runs");
         projections.wait_folded(world.machine.applied()).await.expect("folded");
-        let statistics = projections.statistics_of_all();
+        let statistics = projections.statistics(ACME);
         assert_eq!((statistics.fires(), statistics.recent_fires()), (11, 10));
         assert_eq!(statistics.lateness(500).map(|span| span.0), Some(1));
         assert!(statistics.lateness(990).is_some_and(|span| (700..=800).contains(&span.0)));

@@ -16,7 +16,8 @@ pub(crate) fn host_names(names: &[String], shown_max: usize) -> String {
     }
 }
 
-pub(super) fn host_grid(id: &str, run: &Run) -> String {
+pub(super) fn host_grid(run: &Run) -> String {
+    let id = &run.id;
     let steps: Vec<String> = run.host_steps.iter().map(|step| visible(step)).collect();
     // No step's name has a space, so none is taken for the last column.
     let headers = ["HOST"].into_iter().chain(steps.iter().map(String::as_str)).chain(["DETAIL "]);
@@ -49,7 +50,9 @@ mod tests {
             let hosts = Vec::from_iter((1..count).map(|number| format!("w{number}")));
             let rows = json!([{"hosts": ["w0"], "statuses": ["failed", "none"]},
                 {"hosts": hosts, "statuses": ["skipped", "skipped"], "reason": "stopped"}]);
-            host_grid("ID", &read(json!({"host_steps": ["drain", "patch"], "host_grid": rows})))
+            let run = json!({"id": "ID", "task_id": "T", "status": "failed", "steps": [],
+                "host_steps": ["drain", "patch"], "host_grid": rows});
+            host_grid(&read(run))
         };
         let expected = "\
 HOST                 drain    patch    DETAIL

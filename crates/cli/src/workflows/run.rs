@@ -364,7 +364,7 @@ fn tables(run: &Run, defined: &Value, zone: Zone) -> String {
         _ => true,
     };
     if has_grid {
-        text = format!("{text}\n{}", host_grid(&run.id, run));
+        text = format!("{text}\n{}", host_grid(run));
     }
     for step in of_workflow.iter().filter(|_| !has_grid) {
         let Some(matrix) = step.matrix.as_ref().filter(|matrix| are_hosts(&matrix.items)) else { continue };

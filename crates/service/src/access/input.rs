@@ -153,7 +153,7 @@ pub fn secret_name(name: &str) -> Result<(), ValidationError> {
 ///
 /// # Errors
 /// A validation error that says what is allowed.
-pub fn api_key_name(name: &str) -> Result<(), ValidationError> {
+pub(crate) fn api_key_name(name: &str) -> Result<(), ValidationError> {
     check_name("an API key", name).map_err(|error| ValidationError { pointer: "/name".into(), ..error })
 }
 

@@ -119,7 +119,7 @@ impl ResultRule {
 
     /// Whether it compares with limits instead of a baseline.
     #[must_use]
-    pub fn has_limits(&self) -> bool {
+    pub(crate) fn has_limits(&self) -> bool {
         self.above.is_some() || self.below.is_some()
     }
 

@@ -91,13 +91,13 @@ pub struct MetricRule {
 
 impl MetricRule {
     /// Default evaluation window.
-    pub const DEFAULT_WINDOW: Span = Span::hours(1);
+    pub(crate) const DEFAULT_WINDOW: Span = Span::hours(1);
     /// Default minimum number of executions.
-    pub const DEFAULT_MIN_EXECUTIONS: u32 = 10;
+    pub(crate) const DEFAULT_MIN_EXECUTIONS: u32 = 10;
     /// Default anomaly threshold, in spreads.
     pub const DEFAULT_SPREADS: u32 = 5;
     /// Default threshold of [`AlertMetric::DiskFullIn`].
-    pub const DEFAULT_DISK_FULL_IN: Span = Span::hours(24);
+    pub(crate) const DEFAULT_DISK_FULL_IN: Span = Span::hours(24);
 
     /// Formats a value of the rule's metric for display.
     #[must_use]

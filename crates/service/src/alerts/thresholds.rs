@@ -191,13 +191,7 @@ impl MetricRule {
         Reading { is_violated, text: format!("{message} in the last {}; {allowed}", self.over) }
     }
 
-    /// Checks the queue length or age, given how long each execution has waited, and describes the violation,
-    /// if any.
-    #[must_use]
-    pub fn evaluate_queue(&self, waited: &[Span]) -> Option<String> {
-        self.read_queue(waited).violation()
-    }
-
+    /// Reads the queue length or age, given how long each execution has waited.
     pub(super) fn read_queue(&self, waited: &[Span]) -> Reading {
         let limit = self.limit.unwrap_or(u64::MAX);
         let place = self.queue.as_ref().map(|queue| format!(" in queue {queue}")).unwrap_or_default();
@@ -220,7 +214,11 @@ impl MetricRule {
 
     /// Checks whether an execution has run too long, given the durations of its task's previous executions.
     #[must_use]
-    pub fn evaluate_running_time(&self, ran: Span, earlier: impl FnOnce() -> Vec<u64>) -> Option<String> {
+    pub(crate) fn evaluate_running_time(
+        &self,
+        ran: Span,
+        earlier: impl FnOnce() -> Vec<u64>,
+    ) -> Option<String> {
         // Most executions are short, and need neither a baseline nor a text.
         let may_be_slow = self.limit.map_or(ran.0 >= SLOW_MARGIN_MIN_MS, |limit| ran.0 > limit);
         may_be_slow.then(|| self.read_running_time(ran, earlier))?.violation()
@@ -311,12 +309,12 @@ mod tests {
         let waited = [Span::seconds(5), Span::seconds(90), Span::seconds(7)];
         let long = MetricRule { queue: Some("suites".into()), ..rule(AlertMetric::QueueLength, Some(2)) };
         let message = "executions waiting for a worker in queue suites: 3; the threshold is 2";
-        assert_eq!(long.evaluate_queue(&waited).as_deref(), Some(message));
-        assert_eq!(long.evaluate_queue(&waited[1..]), None);
+        assert_eq!(long.read_queue(&waited).violation().as_deref(), Some(message));
+        assert_eq!(long.read_queue(&waited[1..]).violation(), None);
         let old = rule(AlertMetric::QueueAge, Some(60_000));
         let message = "an execution has been waiting for a worker for 1m30s; the threshold is 1m";
-        assert_eq!(old.evaluate_queue(&waited).as_deref(), Some(message));
-        assert_eq!(old.evaluate_queue(&[]), None);
+        assert_eq!(old.read_queue(&waited).violation().as_deref(), Some(message));
+        assert_eq!(old.read_queue(&[]).violation(), None);
     }
 
     #[test]

@@ -28,7 +28,7 @@ request_body! {
 ///
 /// # Errors
 /// A validation error that says what is allowed.
-pub fn legal_hold_name(name: &str) -> Result<(), ValidationError> {
+pub(crate) fn legal_hold_name(name: &str) -> Result<(), ValidationError> {
     check_name("a legal hold", name)
 }
 

@@ -120,7 +120,7 @@ impl ArtifactView {
 
     /// The artifacts of an attempt that may not be in the history yet, from its complete list.
     #[must_use]
-    pub fn of_list(node: NodeId, key: ArtifactKey, attempt: u32, artifacts: &[Artifact]) -> Vec<Self> {
+    pub(crate) fn of_list(node: NodeId, key: ArtifactKey, attempt: u32, artifacts: &[Artifact]) -> Vec<Self> {
         let node = artifacts.first().and_then(|first| first.stored_on).unwrap_or(node);
         let mut end = 0_u64;
         let view = |(index, artifact): (u32, &Artifact)| {
@@ -290,7 +290,7 @@ impl<'a> ExecutionService<'a> {
     }
 
     /// Streams an artifact from the node that has it. The caller checks permissions.
-    pub fn artifact_content(self, view: &ArtifactView) -> ArtifactContent {
+    pub(crate) fn artifact_content(self, view: &ArtifactView) -> ArtifactContent {
         let service = self.0.clone();
         view.content(move |range| {
             let service = service.clone();

@@ -107,7 +107,7 @@ pub fn hook(node: Node<'_>) -> Result<HookDefinition, Vec<ValidationError>> {
 
 /// Whether a hook with this `event` can publish an event of this name.
 #[must_use]
-pub fn may_publish(pattern: &str, event: &str) -> bool {
+pub(crate) fn may_publish(pattern: &str, event: &str) -> bool {
     match pattern.split_once(TYPE_PLACEHOLDER) {
         Some((before, after)) => event.strip_prefix(before).is_some_and(|rest| rest.ends_with(after)),
         None => pattern == event,

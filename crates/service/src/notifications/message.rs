@@ -134,7 +134,7 @@ impl Subject {
 impl Message {
     /// Whether it reports the end of an incident, a recovery or a success.
     #[must_use]
-    pub fn is_resolution(&self) -> bool {
+    pub(crate) fn is_resolution(&self) -> bool {
         match self.phase {
             Phase::Notice => matches!(&*self.event, "TaskRecovered" | "AlertSettled" | "TaskCompleted"),
             Phase::Opened | Phase::Escalated | Phase::Reminder => false,

@@ -186,9 +186,9 @@ impl Rule {
     pub const DEFAULT_EVENTS: [&str; 7] =
         ["TaskFailed", "TaskTimedOut", "TaskLost", "TaskMissed", RECOVERED, ALERT, ALERT_RESOLVED];
     /// Default reminder interval.
-    pub const REMIND_EVERY: Span = Span::hours(24);
+    pub(crate) const REMIND_EVERY: Span = Span::hours(24);
     /// Default lateness threshold.
-    pub const LATE_AFTER: Span = Span::minutes(1);
+    pub(crate) const LATE_AFTER: Span = Span::minutes(1);
 
     /// Whether events of this type are notified. A default type includes some later ones, so that a stored notification with
     /// the default events reports the whole list of problems.

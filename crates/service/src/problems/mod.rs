@@ -254,7 +254,7 @@ impl<'a> ProblemService<'a> {
     /// # Errors
     /// As [`Self::problems`].
     #[boxed('a)]
-    pub async fn problems_of_tenant(self, tenant: &str) -> Result<Problems, ServiceError> {
+    pub(crate) async fn problems_of_tenant(self, tenant: &str) -> Result<Problems, ServiceError> {
         self.list(&notifier(tenant, "problems".into()), AlertText::Raised).await
     }
 }

@@ -18,7 +18,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 /// The wire names of calendar modes.
-pub const CALENDAR_MODES: [(&str, domain::CalendarMode); 2] =
+pub(crate) const CALENDAR_MODES: [(&str, domain::CalendarMode); 2] =
     [("exclude", domain::CalendarMode::Exclude), ("only", domain::CalendarMode::Only)];
 /// Enough for a dated window with the longest name of a zone.
 const ELEMENT_BYTES_MAX: usize = 80;
@@ -229,7 +229,7 @@ fn zone_error(name: &str) -> Option<String> {
 
 /// The validation error for a task that refers to a missing calendar.
 #[must_use]
-pub fn no_such_calendar(name: &str, named: &[String]) -> ValidationError {
+pub(crate) fn no_such_calendar(name: &str, named: &[String]) -> ValidationError {
     let place = named.iter().position(|other| other == name);
     let pointer = place.map_or_else(|| "/calendars".into(), |place| format!("/calendars/{place}"));
     let detail = format!("there is no calendar `{name}`; create it with PUT /api/calendars/{name}");

@@ -87,7 +87,7 @@ impl<'a> ShardService<'a> {
     /// # Errors
     /// [`ServiceError::Unprepared`] if the name belongs to another shard.
     #[boxed('a)]
-    pub async fn claim_name(self, tenant: &str) -> Result<(), ServiceError> {
+    pub(crate) async fn claim_name(self, tenant: &str) -> Result<(), ServiceError> {
         match self.resolve_tenant(tenant, IfNew::AssignTo(self.deps.name.clone())).await? {
             Location::At(shard) => Err(ServiceError::Unprepared {
                 reason: format!("the tenant `{tenant}` belongs to shard `{shard}`: send this request there"),

@@ -147,7 +147,7 @@ impl<'a> ShardService<'a> {
     }
 
     /// The configured shard with this name or API URL, which may be this one.
-    pub fn shard_named(self, name_or_url: &str) -> Option<Arc<str>> {
+    pub(crate) fn shard_named(self, name_or_url: &str) -> Option<Arc<str>> {
         let url = url::Url::parse(name_or_url).ok();
         let wanted = url.as_ref().map_or(name_or_url, |url| url.as_str().trim_end_matches('/'));
         let mut shards = self.shard_settings()?.urls.iter();
@@ -164,7 +164,7 @@ impl<'a> ShardService<'a> {
 
     /// Compares this cluster with another shard now.
     #[boxed('a)]
-    pub async fn link_status(self, shard: &str) -> LinkStatus {
+    pub(crate) async fn link_status(self, shard: &str) -> LinkStatus {
         if self.shard_settings().is_none() || *shard == *self.deps.name {
             return LinkStatus::Linked;
         }

@@ -203,7 +203,7 @@ impl<'a> ShardService<'a> {
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
-    pub async fn move_status(self, caller: &Caller, tenant: &str) -> Result<MoveView, ServiceError> {
+    pub(crate) async fn move_status(self, caller: &Caller, tenant: &str) -> Result<MoveView, ServiceError> {
         self.current_move(caller, tenant).await?;
         let mut view = self.deps.machine.read(|replica| MoveView::of(replica, tenant));
         if let (MovePhase::Copying | MovePhase::HandedOver | MovePhase::Draining, Some(to)) =

@@ -42,8 +42,8 @@ impl<'a> TaskService<'a> {
     ///
     /// # Errors
     /// All validation errors, at least one.
-    #[cfg(any(test, feature = "testing"))]
-    pub fn check_new(
+    #[cfg(test)]
+    pub(crate) fn check_new(
         self,
         caller: &Caller,
         node: Node<'_>,

@@ -179,7 +179,7 @@ fn is_named(text: &Text<'_>) -> bool {
 
 /// Returns a warning for each text in which a credential is masked, for each mask, and for a secret in a payload.
 #[must_use]
-pub fn plaintext_warnings(action: &Action) -> Vec<String> {
+pub(crate) fn plaintext_warnings(action: &Action) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut of_workspace = BTreeSet::new();
     visit_searched(&mut action.clone(), &mut |found| {

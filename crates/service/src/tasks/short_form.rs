@@ -14,7 +14,7 @@ const LONG_FORM: &str = "/action";
 
 /// Rewrites the pointers of errors about `document`, whose own pointer is `place`. It is a task, or contains
 /// tasks.
-pub fn point_into(document: Node<'_>, place: &str, errors: &mut [ValidationError]) {
+pub(crate) fn point_into(document: Node<'_>, place: &str, errors: &mut [ValidationError]) {
     // Finding a child reads all of its parent, and thousands of tasks may have errors.
     let mut lists: BTreeMap<String, Vec<Node<'_>>> = BTreeMap::new();
     for error in errors {

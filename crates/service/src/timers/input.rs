@@ -16,7 +16,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 /// Timers in one bulk request.
-pub const BULK_TIMERS_MAX: usize = 10_000;
+pub(crate) const BULK_TIMERS_MAX: usize = 10_000;
 
 /// The parameters that a task declares.
 pub(super) type Declared = BTreeMap<String, Parameter>;

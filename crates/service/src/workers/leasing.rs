@@ -53,11 +53,13 @@ pub struct LeaseRequest {
     pub wait: Span,
 }
 
-/// An execution that is leased to an external worker.
+/// What a worker needs to run an attempt. It comes from the replicated state, so it does not wait for the read models.
 #[derive(Clone, Debug)]
-pub struct LeasedExecution {
-    /// The execution.
-    pub row: Arc<ExecutionRow>,
+pub struct Job {
+    /// The execution, as it was leased.
+    pub execution: Arc<Execution>,
+    /// The name of its task, unless that is deleted.
+    pub task_name: Option<String>,
     /// The task's payload for the worker, as JSON text.
     pub payload: Option<String>,
     /// The values of its parameters as a JSON object. A step has those of its run.
@@ -68,40 +70,12 @@ pub struct LeasedExecution {
     pub holds: Span,
     /// When the lease expires, by the leader's clock, or by this node's if the response may be a replay.
     pub until: Timestamp,
-}
-
-/// What a worker needs to run an attempt. It comes from the replicated state, so it does not wait for the read models.
-#[derive(Clone, Debug)]
-pub struct Job {
-    /// The execution, as it was leased.
-    pub execution: Arc<Execution>,
-    /// The name of its task, unless that is deleted.
-    pub task_name: Option<String>,
-    /// See [`LeasedExecution::payload`].
-    pub payload: Option<String>,
-    /// See [`LeasedExecution::parameters`].
-    pub parameters: Option<String>,
-    /// The fencing token.
-    pub token: u64,
-    /// See [`LeasedExecution::holds`].
-    pub holds: Span,
-    /// See [`LeasedExecution::until`].
-    pub until: Timestamp,
     /// The headers of its start as a JSON object. A step has those of its run.
     pub headers: Option<String>,
     /// The parameters that are not merely defaults, and that its task still declares.
     pub explicit_parameters: Vec<String>,
     /// Its row in the history, if that was requested.
     pub row: Option<Arc<ExecutionRow>>,
-}
-
-impl Job {
-    /// Converts a job that has its row.
-    #[must_use]
-    pub fn into_execution(self) -> Option<LeasedExecution> {
-        let Self { row, payload, parameters, token, holds, until, .. } = self;
-        Some(LeasedExecution { row: row?, payload, parameters, token, holds, until })
-    }
 }
 
 /// A worker's progress report.

@@ -217,7 +217,7 @@ impl<'a> WorkflowService<'a> {
     ///
     /// # Errors
     /// [`ServiceError`].
-    pub fn step_rows(
+    pub(crate) fn step_rows(
         self,
         tenant: TenantId,
         run: ExecutionId,

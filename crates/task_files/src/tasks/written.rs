@@ -93,7 +93,7 @@ pub fn rename_task_of_step(step: &mut Value, rename: &dyn Fn(&str) -> Option<Str
 }
 
 /// Writes out each `call: NAME`, and leaves the task's own name out of a wait for its previous date, as the cluster does.
-pub fn expand_calls(task: &mut Value) {
+pub(crate) fn expand_calls(task: &mut Value) {
     let own_name = task["name"].clone();
     change_steps(task, &|step| {
         if step["wait"]["date"] == "previous"

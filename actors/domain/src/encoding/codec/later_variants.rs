@@ -169,8 +169,9 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for TwoIndexes<D> {
         Err(D::Error::custom(ONLY_ENUMS))
     }
 
+    serde::forward_to_deserialize_any! { f32 f64 }
     serde::forward_to_deserialize_any! {
-        bool char u8 u16 u32 u64 i8 i16 i32 i64 f32 f64 str string bytes byte_buf option unit unit_struct newtype_struct
+        bool char u8 u16 u32 u64 i8 i16 i32 i64 str string bytes byte_buf option unit unit_struct newtype_struct
         seq tuple tuple_struct map struct identifier ignored_any
     }
 }

@@ -31,9 +31,9 @@ pub use self::waits::{LeftOut, Place};
 use crate::base::timestamp::Span;
 
 /// A task with more occurrences on a day keeps only counts and exceptions for that day.
-pub const LISTED_PER_DAY_MAX: usize = 24;
+pub(crate) const LISTED_PER_DAY_MAX: usize = 24;
 /// The exceptions that such a task lists in a period of 32 days. Older ones are counted.
-pub const EXCEPTIONS_MAX: usize = 100;
+pub(crate) const EXCEPTIONS_MAX: usize = 100;
 /// Bytes of the reason for resolving an occurrence.
 pub const REASON_BYTES_MAX: usize = 1_024;
 /// A task with at most this many occurrences on each day stays unhealthy for its earlier problems too.

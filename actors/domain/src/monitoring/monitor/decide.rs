@@ -24,7 +24,7 @@ pub fn state(monitor: &Monitor, task: &Task) -> MonitorState {
 
 /// The ping that is expected one period after `from`, if the monitor has a period and its task is active.
 #[must_use]
-pub fn one_period_after(
+pub(crate) fn one_period_after(
     monitor: &Monitor,
     task: &Task,
     from: Timestamp,
@@ -38,7 +38,12 @@ pub fn one_period_after(
 
 /// The expected ping after a ping. It depends only on the time of this one, so extra pings buy no time.
 #[must_use]
-pub fn after_ping(monitor: &Monitor, task: &Task, kind: PingKind, now: Timestamp) -> Option<Expectation> {
+pub(crate) fn after_ping(
+    monitor: &Monitor,
+    task: &Task,
+    kind: PingKind,
+    now: Timestamp,
+) -> Option<Expectation> {
     match (kind, monitor.expectation) {
         (PingKind::Log, unchanged) => unchanged,
         // The run's own deadline takes over.
@@ -69,7 +74,7 @@ pub(crate) fn early_tolerance(gaps: impl Iterator<Item = Span>) -> Span {
 
 /// The expected ping once an occurrence of the task is due. `next` is the occurrence after it.
 #[must_use]
-pub fn after_occurrence(
+pub(crate) fn after_occurrence(
     monitor: &Monitor,
     task: &Task,
     (occurrence, scheduled_at): (Occurrence, Timestamp),
@@ -97,14 +102,19 @@ pub fn after_occurrence(
 
 /// The expected ping after a missed one. A silent job keeps its rhythm, and misses each further period.
 #[must_use]
-pub fn after_miss(monitor: &Monitor, task: &Task, missed: Timestamp, now: Timestamp) -> Option<Expectation> {
+pub(crate) fn after_miss(
+    monitor: &Monitor,
+    task: &Task,
+    missed: Timestamp,
+    now: Timestamp,
+) -> Option<Expectation> {
     let into_period = now.since(missed).0.checked_rem(monitor.settings.period?.0)?;
     one_period_after(monitor, task, now.minus(Span(into_period)), now)
 }
 
 /// The error message of a missed ping.
 #[must_use]
-pub fn missed_ping_reason(monitor: &Monitor, missed: Timestamp) -> String {
+pub(crate) fn missed_ping_reason(monitor: &Monitor, missed: Timestamp) -> String {
     let silence = match monitor.last_ping {
         Some((at, _)) => format!("no ping since {at}"),
         None => format!("no ping since monitoring began at {}", monitor.created_at),
@@ -114,7 +124,7 @@ pub fn missed_ping_reason(monitor: &Monitor, missed: Timestamp) -> String {
 
 /// The error message of a run that did not end.
 #[must_use]
-pub fn endless_run_reason(monitor: &Monitor, run: &MonitorRun) -> String {
+pub(crate) fn endless_run_reason(monitor: &Monitor, run: &MonitorRun) -> String {
     let limit = monitor.settings.run_limit;
     format!("the job started at {} and reported no end within {limit}", run.started_at)
 }

@@ -29,9 +29,9 @@ pub const EARLY_PING_MAX: Span = Span::seconds(30);
 /// The most runs of one monitor whose ends are awaited at once.
 pub const RUNS_MAX: usize = 64;
 /// The most monitors that one command migrates or checks for expired deadlines.
-pub const MONITORS_PER_COMMAND_MAX: usize = 256;
+pub(crate) const MONITORS_PER_COMMAND_MAX: usize = 256;
 /// The most digests kept for one task or tenant. Each signing key adds up to two.
-pub const KEY_DIGESTS_MAX: usize = 16;
+pub(crate) const KEY_DIGESTS_MAX: usize = 16;
 
 /// The grace period of a task that is a monitor; `None` for any other task.
 #[must_use]

@@ -143,7 +143,7 @@ impl Monitor {
 
     /// When the grace period of the expected ping ends.
     #[must_use]
-    pub fn grace_ends_at(&self) -> Option<Timestamp> {
+    pub(crate) fn grace_ends_at(&self) -> Option<Timestamp> {
         let from = |ping: Expectation| if ping.is_overdue { ping.recorded_at } else { ping.at };
         self.expectation.map(|ping| from(ping).plus(self.settings.grace))
     }

@@ -24,7 +24,7 @@ pub type Members = BTreeMap<Arc<str>, Arc<str>>;
 impl ClusterState {
     /// The members that an execution works with: its own, and those of its run and of the runs that called it.
     #[must_use]
-    pub fn members_of(&self, open: &Execution) -> Members {
+    pub(crate) fn members_of(&self, open: &Execution) -> Members {
         let run = self.step_of(open).map(|(whole, ..)| whole);
         let callers = self.callers_from(run.unwrap_or(open).caller());
 

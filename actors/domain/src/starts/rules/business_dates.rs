@@ -23,7 +23,7 @@ pub(crate) fn dated_time(occurrence: Occurrence, scheduled_at: Timestamp) -> Tim
 impl ClusterState {
     /// The definition whose trigger gives a task's runs their zone and business days: its own, or that of its first predecessor.
     #[must_use]
-    pub fn dating_definition<'a>(&self, tenant: TenantId, own: &'a Definition) -> Cow<'a, Definition> {
+    pub(crate) fn dating_definition<'a>(&self, tenant: TenantId, own: &'a Definition) -> Cow<'a, Definition> {
         let mut found = Cow::Borrowed(own);
         for _ in 0..CHAIN_TASKS_MAX {
             let Some(earlier) = self.first_predecessor(tenant, &found) else { break };

@@ -17,7 +17,7 @@ use crate::starts::counting::{RunKind, RunRole, Values, overrides};
 use crate::state::ClusterState;
 use crate::state::budget::JSON_BYTE_COST;
 use crate::tasks::definition::Definition;
-use crate::tasks::parameters;
+use crate::tasks::parameters::{self, Parameter};
 use crate::tasks::scheduling_rules::Requirement;
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::Task;
@@ -30,22 +30,52 @@ pub(crate) fn title_of(title: &str, values: &Sealed, run: Option<Json>) -> Arc<s
     template::title(title, &Json::Object(document)).into()
 }
 
+/// Whether an event opens an execution that gets its values from its task.
+fn takes_values(event: &Event, is_resumed: bool) -> bool {
+    match event {
+        Event::TaskReopened { binding: Some(binding), .. } if binding.options.is_corrected => true,
+        // A step uses the values of its run, and a resumed run keeps its own.
+        event if is_resumed || event.execution().is_some_and(|id| id.is_step()) => false,
+        // It was lent under an earlier definition.
+        event if event.lent().is_some() => false,
+        Event::TaskScheduled { .. } | Event::TaskSkipped { .. } | Event::TaskReopened { .. } => true,
+        _ => false,
+    }
+}
+
+/// Whether the given values make a run differ from the regular one of each trigger.
+fn is_extra(parameters: &BTreeMap<String, Parameter>, regular: &[Values], given: Option<&Json>) -> bool {
+    let none = Values::new();
+    let given = if let Some(Json::Object(given)) = given { given } else { &none };
+    regular.iter().all(|regular| overrides(parameters, regular, given))
+}
+
 impl ClusterState {
+    /// Lets the attempts fail instead of running with a default, if the cause's value was masked or cut.
+    fn mark_altered_values(&self, parameters: &mut BTreeMap<String, Parameter>, cause: &Json) {
+        if !self.supports(Capability::AlteredValues) {
+            return;
+        }
+        for parameter in parameters.values_mut() {
+            if let Some(stand_in) = parameter.from.as_ref().and_then(|from| Alteration::stand_in(cause, from))
+            {
+                parameter.default = Some(stand_in.to_string());
+            }
+        }
+    }
+
     /// Completes the values in an event of a task with parameters. Values that it already has are kept.
     /// A workflow also gets its requesters, of which `client` is one. Returns the units of work.
     pub(crate) fn bind_parameters(&self, task: &Task, client: Option<&Client>, event: &mut Event) -> usize {
         let resumed = event.execution().and_then(|id| self.workflow_run(id));
+        if !takes_values(event, resumed.is_some()) {
+            return 0;
+        }
         let occurrence = match &*event {
-            Event::TaskReopened { binding: Some(binding), .. } if binding.options.is_corrected => None,
-            // A step uses the values of its run, and a resumed run keeps its own.
-            event if resumed.is_some() || event.execution().is_some_and(|id| id.is_step()) => return 0,
-            // It was lent under an earlier definition.
-            event if event.lent().is_some() => return 0,
-            Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } => {
-                Some(*occurrence)
+            Event::TaskScheduled { occurrence: it, .. } | Event::TaskSkipped { occurrence: it, .. } => {
+                Some(*it)
             }
-            Event::TaskReopened { .. } => None,
-            _ => return 0,
+            _ => None,
         };
         let may_be_rollout = task.rules.is_workflow() && task.definition.may_use(Capability::Scripts);
         let sealed = resumed.map_or(&task.definition, |run| &run.definition);
@@ -75,25 +105,15 @@ impl ClusterState {
         let given = binding.as_ref().and_then(|binding| Json::parse(binding.parameters.as_ref()?.text()?));
 
         let mut kind = binding.as_ref().map_or(RunKind::Regular, |binding| binding.kind);
-        if let Some(regular) = regular.filter(|_| kind == RunKind::Regular) {
-            let none = Values::new();
-            let given = if let Some(Json::Object(given)) = &given { given } else { &none };
-            if regular.iter().all(|regular| overrides(&parameters, regular, given)) {
-                kind = RunKind::Extra;
-            }
+        if kind == RunKind::Regular && regular.is_some_and(|it| is_extra(&parameters, &it, given.as_ref())) {
+            kind = RunKind::Extra;
         }
         let role = RunRole { kind, ..RunRole::of(binding.as_deref()) };
 
+        self.mark_altered_values(&mut parameters, &cause);
         // These are read when the run starts. A retry has them already, unless they were declared since.
         let mut awaits_watermarks = reads_previous && occurrence.is_some();
         for (name, parameter) in &mut parameters {
-            // Its attempts fail, instead of running with the default.
-            if self.supports(Capability::AlteredValues)
-                && let Some(stand_in) =
-                    parameter.from.as_ref().and_then(|from| Alteration::stand_in(&cause, from))
-            {
-                parameter.default = Some(stand_in.to_string());
-            }
             if reads_previous && parameter.previous_pointer().is_some() {
                 parameter.default = None;
                 awaits_watermarks |= given.as_ref().and_then(|given| given.field(name)).is_none();

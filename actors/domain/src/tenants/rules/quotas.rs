@@ -151,7 +151,7 @@ impl ClusterState {
 
     /// Whether a tenant's runs may open further steps. Otherwise each top-level run may have one, with its calls.
     #[must_use]
-    pub fn has_capacity_for_steps(&self, tenant: TenantId) -> bool {
+    pub(crate) fn has_capacity_for_steps(&self, tenant: TenantId) -> bool {
         let mut bytes = self.quotas.step_bytes.get(&tenant).map_or(0, |bytes| *bytes as u64);
         if self.has_start_rules() {
             bytes += self.quotas.call_bytes.of(Some(tenant)) + self.workflows.held.of(Some(tenant));

@@ -32,9 +32,9 @@ pub const COMMAND_BYTES_MAX: usize = 768 * 1024;
 /// Records in one command.
 pub const RECORDS_PER_COMMAND_MAX: usize = 4_096;
 /// Tasks that one command resumes after an import.
-pub const RESUMES_PER_COMMAND_MAX: usize = 4_096;
+pub(crate) const RESUMES_PER_COMMAND_MAX: usize = 4_096;
 /// The reason of the pauses that an import starts.
-pub const IMPORT_PAUSE_REASON: &str = "the tenant was imported";
+pub(crate) const IMPORT_PAUSE_REASON: &str = "the tenant was imported";
 
 /// The work of an imported task that the original may have done since the export.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -284,7 +284,7 @@ impl WorkflowRun {
 
     /// The item of one of its open steps as JSON text, if the step has a matrix.
     #[must_use]
-    pub fn item_of(&self, occurrence: Occurrence) -> Option<String> {
+    pub(crate) fn item_of(&self, occurrence: Occurrence) -> Option<String> {
         let Occurrence::Step { step, item, .. } = occurrence else { return None };
         Some(self.steps.get(usize::from(step))?.matrix.as_ref()?.item(item?))
     }

@@ -37,6 +37,9 @@ async fn only_urls_without_secrets_are_cached() {
         clock(),
     );
     let runner = ActionRunner { http: http.clone(), process: process.expect("an executor"), clock: clock() };
-    runner.run_action("acme", "message", Action::Http(post(&format!("{url}/hook-key")))).await.expect("sent");
+    runner
+        .attempt_action("acme", "message", Action::Http(post(&format!("{url}/hook-key"))), Span::seconds(30))
+        .await
+        .expect("sent");
     assert_eq!(http.0.get().targets.urls(), [url.as_str()]);
 }

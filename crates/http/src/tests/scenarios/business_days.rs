@@ -218,8 +218,9 @@ fn a_join_after_runs_for_a_date_is_listed_under_that_date() {
     let join = api.create_id(&noop("settle", &json!({ "type": "after", "tasks": tasks, "by": "order" })));
     pass_days(&api, 3);
 
-    for task in &tasks {
-        let order = json!({ "date": "2026-03-01", "confirm": [task, &join] });
+    // Only the second rerun completes the join.
+    for (task, listed) in [(&tasks[0], json!([tasks[0]])), (&tasks[1], json!([tasks[1], join]))] {
+        let order = json!({ "date": "2026-03-01", "confirm": listed });
         api.post(&format!("/api/scheduled-tasks/{task}/rerun"), &order).expect(200);
         api.succeed_running();
     }

@@ -37,7 +37,7 @@ impl ClusterState {
 
     /// The clock of a task's business dates.
     #[must_use]
-    pub fn business_clock_of(&self, task: &Task) -> Option<BusinessClock> {
+    pub(crate) fn business_clock_of(&self, task: &Task) -> Option<BusinessClock> {
         Some(self.dating_clock(task.tenant, &task.definition.open_definition().ok()?))
     }
 

@@ -241,7 +241,7 @@ impl ClusterState {
 
     /// Whether an execution's attempt runs on a node of the shard that its tenant came from.
     #[must_use]
-    pub fn runs_on_source(&self, open: &Execution) -> bool {
+    pub(crate) fn runs_on_source(&self, open: &Execution) -> bool {
         open.grant().and_then(Grant::of_node).is_some_and(|worker| !self.workers.contains_key(&worker))
     }
 
