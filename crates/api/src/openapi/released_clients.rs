@@ -51,6 +51,12 @@ pub(super) fn add_to(schemas: &mut Value) {
     // Responses always have both fields, and generated clients declare them as required.
     schemas["CircuitBreaker"]["required"] = json!(["failure_threshold", "open_for"]);
     flatten_task(schemas);
+    // Lists omit the field, so generated clients have another type for their items.
+    if let Some(listed) =
+        schemas["List_Approval"]["properties"]["items"]["items"]["properties"].as_object_mut()
+    {
+        listed.remove("hold");
+    }
 
     // No operation refers to it, but generated clients export each schema as a type.
     schemas["List_AgentInput"] = json!({

@@ -6969,8 +6969,6 @@ export interface components {
                 digests: components["schemas"]["ApprovalDigests"];
                 /** @description When it times out; null if it waits indefinitely. */
                 expires_at: string | null;
-                /** @description Present if the run would wait for it after the approval. Lists omit it. */
-                hold?: components["schemas"]["TaskHold"];
                 /**
                  * Format: uuid
                  * @description The step's execution.
