@@ -288,4 +288,5 @@ def delivery(terminal: Terminal) -> None:
     assert (inbox / "loaded").read_text() == "tea,42\n"
 
 
-CHECKS = [discarded, delivery, sftp, limited_sftp, s3, silent_server]
+CHECKS = [discarded, delivery, sftp, limited_sftp, silent_server]
+OPTIONAL_CHECKS = [s3]

@@ -127,4 +127,5 @@ def ssh_silence(terminal: Terminal) -> None:
             **{"uses": "ssh", "with": inputs})
 
 
-CHECKS = [ssh, ssh_values, ssh_processes, ssh_silence]
+CHECKS = [ssh, ssh_values, ssh_processes]
+OPTIONAL_CHECKS = [ssh_silence]
