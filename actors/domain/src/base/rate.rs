@@ -10,8 +10,8 @@ use crate::base::timestamp::Span;
 ///
 /// # Examples
 /// ```
-/// use self::Rate;
-/// use super::timestamp::Span;
+/// use escapement_domain::base::rate::Rate;
+/// use escapement_domain::base::timestamp::Span;
 ///
 /// assert_eq!(Rate { count: 100, period: Span::seconds(1) }.to_string(), "100/s");
 /// assert_eq!(Rate { count: 5, period: Span::minutes(10) }.to_string(), "5/10m");

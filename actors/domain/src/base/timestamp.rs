@@ -41,7 +41,7 @@ impl Timestamp {
     ///
     /// # Examples
     /// ```
-    /// use super::timestamp::{Span, Timestamp};
+    /// use escapement_domain::base::timestamp::{Span, Timestamp};
     ///
     /// let start = Timestamp(0);
     /// let end = start.plus(Span::seconds(90));
@@ -67,7 +67,7 @@ impl Timestamp {
     ///
     /// # Examples
     /// ```
-    /// use self::Timestamp;
+    /// use escapement_domain::base::timestamp::Timestamp;
     ///
     /// let instant = Timestamp::parse("2026-03-01T03:00:00+01:00")?;
     /// assert_eq!(instant.to_string(), "2026-03-01T02:00:00.000Z");

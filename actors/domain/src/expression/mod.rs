@@ -34,7 +34,7 @@ const NODE_COST_BYTES: usize = 32;
 ///
 /// ```
 /// use escapement_domain::expression::Expression;
-/// use crate::base::json::Json;
+/// use escapement_domain::base::json::Json;
 ///
 /// let expression = Expression::parse("parameters.target == 'production'", &["parameters"]).unwrap();
 /// let values = Json::parse(r#"{"parameters": {"target": "staging"}}"#).unwrap();

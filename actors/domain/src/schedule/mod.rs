@@ -118,10 +118,10 @@ impl Schedule {
     ///
     /// # Examples
     /// ```
-    /// use crate::base::identifier::TaskId;
+    /// use escapement_domain::base::identifier::TaskId;
     /// use escapement_domain::schedule::Schedule;
-    /// use crate::tasks::trigger::{Dst, Syntax, Trigger};
-    /// use crate::base::timestamp::Timestamp;
+    /// use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
+    /// use escapement_domain::base::timestamp::Timestamp;
     ///
     /// let weekdays = Trigger::Cron {
     ///     expression: "0 2 * * 1-5".into(),
@@ -174,10 +174,10 @@ impl Schedule {
     ///
     /// # Examples
     /// ```
-    /// use crate::base::identifier::TaskId;
+    /// use escapement_domain::base::identifier::TaskId;
     /// use escapement_domain::schedule::Schedule;
-    /// use crate::tasks::trigger::Trigger;
-    /// use crate::base::timestamp::{Span, Timestamp};
+    /// use escapement_domain::tasks::trigger::Trigger;
+    /// use escapement_domain::base::timestamp::{Span, Timestamp};
     ///
     /// let trigger = Trigger::Interval { every: Span::minutes(15), anchor: None };
     /// let created_at = Timestamp::parse("2026-03-01T02:00:00Z")?;

@@ -29,11 +29,11 @@ impl ClusterState {
     ///
     /// # Examples
     /// ```
-    /// use crate::messages::command::{Command, Origin, Request};
-    /// use crate::base::identifier::NodeId;
-    /// use super::ClusterState;
-    /// use crate::messages::response::Accepted;
-    /// use crate::base::timestamp::Timestamp;
+    /// use escapement_domain::messages::command::{Command, Origin, Request};
+    /// use escapement_domain::base::identifier::NodeId;
+    /// use escapement_domain::state::ClusterState;
+    /// use escapement_domain::messages::response::Accepted;
+    /// use escapement_domain::base::timestamp::Timestamp;
     ///
     /// let command = Command {
     ///     stamp: Timestamp(1_000).into(),

@@ -29,7 +29,7 @@ pub type IsVisible<'a> = &'a dyn Fn(&str) -> bool;
 /// The name of a task. It can be compared, but not printed.
 ///
 /// ```compile_fail,E0277
-/// let name = self::TaskName::from("payroll");
+/// let name = escapement_domain::tasks::name::TaskName::from("payroll");
 /// let message = format!("waiting for {name}");
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

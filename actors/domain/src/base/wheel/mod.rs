@@ -111,8 +111,8 @@ impl<K: Copy> Wheel<K> {
     ///
     /// # Examples
     /// ```
-    /// use super::timestamp::Timestamp;
-    /// use self::Wheel;
+    /// use escapement_domain::base::timestamp::Timestamp;
+    /// use escapement_domain::base::wheel::Wheel;
     ///
     /// let mut wheel = Wheel::new(Timestamp(0));
     /// wheel.insert(Timestamp(5_000), "report");

@@ -70,7 +70,7 @@ impl MonitorSettings {
 ///
 /// # Examples
 /// ```
-/// assert_eq!(super::slug_of("DB backup (nightly)"), "db-backup-nightly");
+/// assert_eq!(escapement_domain::monitoring::monitor::slug_of("DB backup (nightly)"), "db-backup-nightly");
 /// ```
 #[must_use]
 pub fn slug_of(name: &str) -> String {

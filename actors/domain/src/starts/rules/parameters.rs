@@ -43,6 +43,14 @@ fn takes_values(event: &Event, is_resumed: bool) -> bool {
     }
 }
 
+/// `None` for a retry.
+fn opened_occurrence(event: &Event) -> Option<Occurrence> {
+    match event {
+        Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } => Some(*occurrence),
+        _ => None,
+    }
+}
+
 /// Whether the given values make a run differ from the regular one of each trigger.
 fn is_extra(parameters: &BTreeMap<String, Parameter>, regular: &[Values], given: Option<&Json>) -> bool {
     let none = Values::new();
@@ -71,12 +79,7 @@ impl ClusterState {
         if !takes_values(event, resumed.is_some()) {
             return 0;
         }
-        let occurrence = match &*event {
-            Event::TaskScheduled { occurrence: it, .. } | Event::TaskSkipped { occurrence: it, .. } => {
-                Some(*it)
-            }
-            _ => None,
-        };
+        let occurrence = opened_occurrence(event);
         let may_be_rollout = task.rules.is_workflow() && task.definition.may_use(Capability::Scripts);
         let sealed = resumed.map_or(&task.definition, |run| &run.definition);
         let definition =
