@@ -1,4 +1,4 @@
-//! Whether work was done, and who is told: the ledger, deadlines, monitors, alerts, incidents and notifications.
+//! Tracks and reports whether work was done: the ledger, deadlines, monitors, alerts, incidents and notifications.
 
 pub mod alert;
 pub mod deadline;
