@@ -1,6 +1,6 @@
 //! Microbenchmarks of the pure core: timer wheel, decider, schedule, hash chain and codec.
 //!
-//! Run with `cargo bench --bench domain`. `benches/README.md` lists the groups. Does not contain:
+//! Run with `cargo bench --bench domain`. `benches/development.md` lists the groups. Does not contain:
 //! disk and network benchmarks, which `escapement bench` runs on real nodes.
 
 #![allow(missing_docs, reason = "criterion's macros write functions without documentation")]
