@@ -4,7 +4,7 @@
 
 use escapement_domain::base::identifier::{NodeId, TaskId};
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_service::notifications::{Message, Phase, Subject};
+use escapement_service::monitoring::notifications::{Message, Phase, Subject};
 
 /// The settings of a notification.
 #[derive(Debug, PartialEq, Eq)]

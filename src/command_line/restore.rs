@@ -26,7 +26,7 @@ use escapement_domain::state::ClusterState;
 use escapement_executor::keep_files_private;
 use escapement_raft::{Address, Foundation};
 use escapement_security::{DataKeys, Vault, create_secret, random_secret};
-use escapement_service::shards::PeerTenants;
+use escapement_service::admin::shards::PeerTenants;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
 use serde::Serialize;
 use serde_json::{Value, json};

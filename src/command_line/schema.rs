@@ -11,8 +11,8 @@ use escapement_client::screen::Screen;
 use escapement_domain::base::enum_names::EnumNames;
 use escapement_domain::starts::hook::Verification;
 use escapement_http::tasks_schema;
-use escapement_service::alerts::AlertRule;
-use escapement_service::notifications::notifiable_events;
+use escapement_service::monitoring::alerts::AlertRule;
+use escapement_service::monitoring::notifications::notifiable_events;
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\

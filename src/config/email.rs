@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use escapement_formats::text;
-use escapement_service::notifications::MailServer;
+use escapement_service::monitoring::notifications::MailServer;
 use lettre::transport::smtp::client::Certificate;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;

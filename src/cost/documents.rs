@@ -6,7 +6,7 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::schedule::EXPRESSION_BYTES_MAX;
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{self, Node, ValidationError};
-use escapement_service::schedules::calendar_input;
+use escapement_service::tasks::schedules::calendar_input;
 use escapement_task_files::tasks::{self, ProgramsOffered, Purpose, ValidatedTask, ValidationContext};
 use serde_json::json;
 
@@ -145,7 +145,9 @@ fn a_notification_with_many_misspelt_events() {
     };
     check(Budget::new(2_300, 40), input, |text| {
         assert_eq!(
-            escapement_service::notifications::input::notification(parse(text)).expect_err("invalid").len(),
+            escapement_service::monitoring::notifications::input::notification(parse(text))
+                .expect_err("invalid")
+                .len(),
             200
         );
     });

@@ -9,7 +9,7 @@ use escapement_domain::schedule::{Schedule, ZoneData, describe, looks_like_quart
 use escapement_domain::tasks::trigger::{Dst, Fold, Gap, Syntax, Trigger};
 use escapement_executor::ProcessRules;
 use escapement_security::{Reference, is_secret_name};
-use escapement_service::schedules::calendar_input;
+use escapement_service::tasks::schedules::calendar_input;
 use escapement_task_files::tasks::{self, ProgramsOffered, Purpose, ValidationContext};
 
 use super::seeds;

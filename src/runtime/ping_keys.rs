@@ -3,7 +3,7 @@
 
 use escapement_security::Keys;
 use escapement_service::Service;
-use escapement_service::monitors::PING_SECRET_PURPOSE;
+use escapement_service::monitoring::monitors::PING_SECRET_PURPOSE;
 
 /// Stores them in the background, once the cluster's format has monitors.
 pub(super) fn store_migrated_ping_keys(service: Service, keys: &Keys) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use escapement_actors::ports::Clock;
 use escapement_node::clock::SystemClock;
 use escapement_service::Service;
-use escapement_service::problems::{ProblemCounts, ProblemKind};
+use escapement_service::monitoring::problems::{ProblemCounts, ProblemKind};
 use escapement_telemetry::Metrics;
 
 /// Minimum interval between two samples.

@@ -10,7 +10,7 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::encoding::codec;
 use escapement_domain::tenants::shard::ShardStep;
 use escapement_security::Vault;
-use escapement_service::shards::ExportReader;
+use escapement_service::admin::shards::ExportReader;
 use serde_json::{Value, json};
 
 use crate::encryption::PLANTED;

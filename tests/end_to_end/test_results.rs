@@ -363,7 +363,7 @@ fn the_history_outlasts_the_node_with_the_files_and_a_restore() {
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_results_of_an_open_run_outlast_the_node_with_the_files() {
-    let variables = vec![("ESCAPEMENT_LOG", "info,escapement_service::test_results=debug")];
+    let variables = vec![("ESCAPEMENT_LOG", "info,escapement_service::runs::test_results=debug")];
     let mut cluster = Cluster::start_with(3, Settings { variables, ..Settings::default() });
     let (lost, api) = (cluster.leader(), cluster.api(cluster.leader()));
     let task = api.create_id(&task("nightly", 2, queued("nightly", "suites")));

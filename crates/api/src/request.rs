@@ -360,7 +360,7 @@ impl Parameters {
     /// The filter `host`.
     pub(crate) fn host(&mut self) -> Option<String> {
         let host = self.text("host")?;
-        if let Err(error) = escapement_service::agents::check_name(&host) {
+        if let Err(error) = escapement_service::workers::agents::check_name(&host) {
             self.refuse("host", error.detail);
         }
         Some(host)

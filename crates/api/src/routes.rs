@@ -11,7 +11,7 @@ use escapement_security::Permission::{
     ManageCluster, ManageHooks, ManageLegalHolds, ManageLimits, ManageNotifications, ManageQueues,
     ManageSecrets, ManageTokens, OperateTasks, PublishEvents, Read, ReadAgents, Work,
 };
-use escapement_service::shards::IMPORT_BODY_BYTES_MAX;
+use escapement_service::admin::shards::IMPORT_BODY_BYTES_MAX;
 
 use super::access::Scope::{
     Closed, Execution, Queue, Queues, Run, Task, Tasks, UnlimitedKeysOnly, Work as QueueWork,

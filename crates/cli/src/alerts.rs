@@ -14,7 +14,7 @@ use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::alerts::AlertTrial;
 use escapement_responses::received::Alert;
-use escapement_service::alerts::{AlertMetric, AlertRule};
+use escapement_service::monitoring::alerts::{AlertMetric, AlertRule};
 use serde_json::{Map, Value, json};
 
 use crate::arguments::completion::task_names;

@@ -10,7 +10,7 @@ use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_responses::hooks::Hook;
-use escapement_service::hooks::input::HookDefinition;
+use escapement_service::runs::hooks::input::HookDefinition;
 
 use crate::arguments::listing::ListOptions;
 use crate::secrets::secret;

@@ -18,7 +18,7 @@ use escapement_client::table::{Narrow, Table, shortened, visible};
 use escapement_client::zone::Zone;
 use escapement_domain::base::timestamp::Span;
 use escapement_responses::test_results::{FlakyTests, TestCase, TestCounts, TestHistory, TestResults};
-use escapement_service::test_results::{CaseCounts, CaseGroup, CaseStatus};
+use escapement_service::runs::test_results::{CaseCounts, CaseGroup, CaseStatus};
 
 use crate::arguments::completion::task_names;
 use crate::arguments::listing::ListOptions;

@@ -10,7 +10,7 @@ use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_formats::duration;
 use escapement_responses::received::Task;
 use escapement_responses::timers::Timer;
-use escapement_service::timers::input::{TimerSetting, check_key};
+use escapement_service::tasks::timers::input::{TimerSetting, check_key};
 
 use crate::arguments::completion::task_names;
 use crate::arguments::listing::ListOptions;

@@ -10,7 +10,7 @@ use escapement_api::problem::Problem;
 use escapement_api::request::Report;
 use escapement_domain::base::timestamp::Span;
 use escapement_domain::monitoring::incident::IncidentKind;
-use escapement_service::notifications::ProblemLink;
+use escapement_service::monitoring::notifications::ProblemLink;
 use serde::Deserialize;
 
 use super::formatting::{DisplayTime, counted};

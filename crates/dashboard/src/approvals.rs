@@ -11,8 +11,8 @@ use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_domain::workflows::WorkflowRejection;
 use escapement_formats::json::{self, ValidationError};
 use escapement_responses::holds::TaskHold;
-use escapement_service::workflows::approval_input::decision;
-use escapement_service::workflows::approvals::{
+use escapement_service::runs::workflows::approval_input::decision;
+use escapement_service::runs::workflows::approvals::{
     ApprovalError, ApprovalReview, RecordedDecision, ReviewedArtifact,
 };
 use escapement_service::{Caller, Consistency, ServiceError};

@@ -4,7 +4,7 @@ use askama::Template;
 use escapement_api::handlers::executions::artifacts::respond_with_file;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::workflows::item_label;
-use escapement_service::executions::artifacts::{ArtifactQuery, ArtifactView};
+use escapement_service::runs::executions::artifacts::{ArtifactQuery, ArtifactView};
 
 use super::frame::{Frame, Page, Visitor, encoded};
 use super::paging::{ROWS_MAX, excerpt};

@@ -8,8 +8,8 @@ use escapement_audit::json::AuditEvent;
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
-use escapement_service::audit::task_names::replaced_definition;
-use escapement_service::read_models::EventQuery;
+use escapement_service::context::read_models::EventQuery;
+use escapement_service::insight::audit::task_names::replaced_definition;
 use escapement_service::{Caller, Consistency};
 use serde_json::Value;
 

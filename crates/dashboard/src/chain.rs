@@ -9,8 +9,8 @@ use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_service::ServiceError;
-use escapement_service::read_models::ExecutionRow;
-use escapement_service::workflows::runs::{RunStatus, RunView, StepView};
+use escapement_service::context::read_models::ExecutionRow;
+use escapement_service::runs::workflows::runs::{RunStatus, RunView, StepView};
 
 use super::formatting::{StatusIcon, counted, format_duration};
 use super::frame::{PageError, Visitor};

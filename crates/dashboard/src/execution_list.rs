@@ -11,9 +11,9 @@ use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_security::Permission;
-use escapement_service::executions::causes::error_of;
-use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow};
-use escapement_service::workflows::step_summary::StepSummary;
+use escapement_service::context::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow};
+use escapement_service::runs::executions::causes::error_of;
+use escapement_service::runs::workflows::step_summary::StepSummary;
 
 use self::filters::{Filters, Resolved, StatusChoice, status_choices};
 use super::formatting::{DisplayTime, StatusIcon, format_duration, grouped_count};
@@ -253,7 +253,7 @@ fn listed(visitor: &Visitor, row: &ExecutionRow, steps: &StepSummary) -> ListedE
         icon: status_icon(visitor, row),
         detail: shortened(&visitor.zone.localize(&detail)),
         trigger: trigger_name(row),
-        at: visitor.zone.day(escapement_service::agents::history::listed_at(row)),
+        at: visitor.zone.day(escapement_service::workers::agents::history::listed_at(row)),
         duration: row.duration(service.now()).map(format_duration).unwrap_or_default(),
     }
 }

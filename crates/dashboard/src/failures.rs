@@ -4,8 +4,8 @@ use askama::Template;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
-use escapement_service::executions::failure_groups::{FailureGroup, FailureGroups};
-use escapement_service::read_models::ExecutionQuery;
+use escapement_service::context::read_models::ExecutionQuery;
+use escapement_service::runs::executions::failure_groups::{FailureGroup, FailureGroups};
 
 use super::execution_list::filters::Filters;
 use super::execution_list::{label_of, may_operate, task_name};

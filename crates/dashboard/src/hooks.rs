@@ -3,7 +3,7 @@
 use askama::Template;
 use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_security::Permission;
-use escapement_service::hooks::HookView;
+use escapement_service::runs::hooks::HookView;
 
 use super::formatting::{DisplayTime, counted};
 use super::frame::{Frame, Page, Visitor};

@@ -9,7 +9,7 @@ use askama::Template;
 use escapement_domain::base::collecting::SharedSort as _;
 use escapement_domain::hosts::{Labels, is_node_host};
 use escapement_security::Permission;
-use escapement_service::agents::{AgentAttemptView, AgentProblem, AgentView};
+use escapement_service::workers::agents::{AgentAttemptView, AgentProblem, AgentView};
 
 use super::execution_list::task_name;
 use super::formatting::{DisplayTime, StatusIcon, counted, size};

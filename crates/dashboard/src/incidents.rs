@@ -11,7 +11,7 @@ use escapement_domain::base::timestamp::Span;
 use escapement_domain::hosts::is_node_host;
 use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_security::Permission;
-use escapement_service::notifications::IncidentView;
+use escapement_service::monitoring::notifications::IncidentView;
 use escapement_service::{Caller, Consistency, NotificationView};
 use serde::Deserialize;
 

@@ -15,8 +15,8 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::{Counts, Day, Entry, TaskDays, Verdict};
 use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::ValidationError;
-use escapement_service::ledger::{LedgerQuery, LedgerView};
-use escapement_service::schedules::occurrence_input::BackfillRange;
+use escapement_service::tasks::ledger::{LedgerQuery, LedgerView};
+use escapement_service::tasks::schedules::occurrence_input::BackfillRange;
 use escapement_service::{Consistency, ServiceError, TaskView};
 use serde::Deserialize;
 

@@ -4,7 +4,7 @@ pub(crate) mod list;
 pub(crate) mod ping_url;
 
 use escapement_domain::monitoring::monitor::{MonitorState, PingKind};
-use escapement_service::monitors::MonitorView;
+use escapement_service::monitoring::monitors::MonitorView;
 
 use super::formatting::DisplayTime;
 use super::zone::Zone;

@@ -13,7 +13,9 @@ use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_domain::monitoring::notification::Delivery;
 use escapement_responses::notifications::Destination;
 use escapement_security::Permission;
-use escapement_service::notifications::{Channel, DestinationView, IncidentView, Rule, UndeliveredView};
+use escapement_service::monitoring::notifications::{
+    Channel, DestinationView, IncidentView, Rule, UndeliveredView,
+};
 use escapement_service::{Caller, Consistency, NotificationView, ProblemView, ServiceError};
 
 use super::confirm::Confirmation;

@@ -14,8 +14,8 @@ use escapement_domain::executions::state::Status;
 use escapement_domain::monitoring::ledger::Entry;
 use escapement_domain::placement::BreakerState;
 use escapement_security::Permission;
-use escapement_service::problems::Problems;
-use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
+use escapement_service::context::read_models::{ExecutionQuery, ExecutionRow};
+use escapement_service::monitoring::problems::Problems;
 use escapement_service::{Consistency, ServiceError, TaskFilter, TaskState};
 
 use self::problems::ProblemRow;

@@ -1,7 +1,7 @@
 //! Renders program output as a terminal would: colours and overwritten lines.
 
 use anstyle_parse::{Params, Parser, Perform};
-use escapement_service::read_models::OutputLine;
+use escapement_service::context::read_models::OutputLine;
 
 use super::formatting::DisplayTime;
 use super::paging::{cut_text, html_bytes};
@@ -36,7 +36,7 @@ impl Line {
             is_cut
         });
         pieces.truncate(last.map_or(usize::MAX, |last| last + 1));
-        if line.stream == escapement_service::read_models::LineStream::System {
+        if line.stream == escapement_service::context::read_models::LineStream::System {
             pieces.iter_mut().for_each(|piece| piece.tone = "a8");
         }
         Self { at: zone.clock(line.at), pieces }

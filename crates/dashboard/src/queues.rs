@@ -8,7 +8,7 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::monitor::QUEUE as PING_QUEUE;
 use escapement_domain::placement::rules::queue_counts::{QueueMetrics, Traffic};
 use escapement_security::Permission;
-use escapement_service::limits::gate_input;
+use escapement_service::workers::limits::gate_input;
 
 use super::execution_list::task_name;
 use super::formatting::{bar_height, format_duration, grouped, grouped_count};

@@ -6,10 +6,10 @@ use escapement_api::problem::Problem;
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::ledger::Counts;
 use escapement_formats::json::ValidationError;
-use escapement_service::reports::statistics::{
+use escapement_service::insight::reports::statistics::{
     EXECUTIONS_MAX, ExecutionAggregates, Statistics, StatisticsQuery,
 };
-use escapement_service::reports::verdicts::{beside, summary};
+use escapement_service::insight::reports::verdicts::{beside, summary};
 
 use super::csv::file;
 use super::formatting::{counted, format_duration, size};

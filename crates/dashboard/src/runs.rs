@@ -14,8 +14,8 @@ use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_domain::workflows::item_label;
-use escapement_service::executions::causes::error_of;
-use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
+use escapement_service::context::read_models::{ExecutionQuery, ExecutionRow};
+use escapement_service::runs::executions::causes::error_of;
 use escapement_service::{Caller, Consistency, Service};
 
 use self::history::ExecutionHistory;

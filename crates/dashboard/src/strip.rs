@@ -3,7 +3,7 @@
 
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
-use escapement_service::read_models::{ExecutionQuery, QUARTER};
+use escapement_service::context::read_models::{ExecutionQuery, QUARTER};
 
 use super::formatting::counted;
 use super::frame::{PageError, Visitor};

@@ -9,7 +9,7 @@ use escapement_api::problem::Problem;
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::test_exemption::Exemption;
 use escapement_formats::json::{self, ValidationError};
-use escapement_service::test_results::TargetName;
+use escapement_service::runs::test_results::TargetName;
 use escapement_service::{ServiceError, TaskView};
 
 use super::formatting::counted;

@@ -10,8 +10,8 @@ use escapement_api::handlers::test_results::{cause, executions, respond_with_rep
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::base::timestamp::Span;
 use escapement_domain::executions::state::Status;
-use escapement_service::read_models::ExecutionRow;
-use escapement_service::test_results::{CaseCause, CaseCounts, CaseStatus, MergedCase};
+use escapement_service::context::read_models::ExecutionRow;
+use escapement_service::runs::test_results::{CaseCause, CaseCounts, CaseStatus, MergedCase};
 
 use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, Visitor, encoded, see_other};

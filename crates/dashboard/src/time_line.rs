@@ -9,7 +9,7 @@ use escapement_domain::base::identifier::TaskId;
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::{Occurrence, Status};
-use escapement_service::read_models::{AttemptEnding, ExecutionQuery, ExecutionRow};
+use escapement_service::context::read_models::{AttemptEnding, ExecutionQuery, ExecutionRow};
 
 use super::execution_list::LIVE_COUNT_MAX;
 use super::formatting::{StatusIcon, counted, format_duration, grouped_count};

@@ -11,7 +11,7 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::timers::{Timer, TimerId, TimerRejection};
-use escapement_service::timers::TimerSummary;
+use escapement_service::tasks::timers::TimerSummary;
 use escapement_service::{ServiceError, TaskView};
 use serde::Deserialize;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use escapement_actors::ports::Leadership;
 use escapement_service::Service;
-use escapement_service::alerts::{DISK_SAMPLE_INTERVAL, ResultWatch};
+use escapement_service::monitoring::alerts::{DISK_SAMPLE_INTERVAL, ResultWatch};
 use tokio::sync::watch;
 
 /// Minimum interval between evaluations.

@@ -21,7 +21,7 @@ use escapement_executor::Callbacks;
 use escapement_raft::{Group, NodeId, PeerService};
 use escapement_security::Vault;
 use escapement_service::Cluster;
-use escapement_service::cluster::service::DiskStatus;
+use escapement_service::admin::cluster::service::DiskStatus;
 use futures::future::BoxFuture;
 
 use super::outputs::{NodeOutputs, read_stored};

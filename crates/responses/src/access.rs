@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::base::collecting::CollectTree as _;
-use escapement_service::access::input::SecretScope;
+use escapement_service::admin::access::input::SecretScope;
 use escapement_service::{ApiKeyView, DisabledUserView, RevokedTokenView, SecretView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -6,7 +6,7 @@ use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::hosts::{self as domain, Labels, is_node_host};
 use escapement_domain::messages::command::Programs;
 use escapement_formats::string_enum;
-use escapement_service::agents::{AgentAttemptView, AgentView};
+use escapement_service::workers::agents::{AgentAttemptView, AgentView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

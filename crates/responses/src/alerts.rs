@@ -2,8 +2,8 @@
 
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::alert::AlertFinding;
-use escapement_service::alerts::{MetricRule, ResultRule};
-use escapement_service::notifications::input::TaskScope;
+use escapement_service::monitoring::alerts::{MetricRule, ResultRule};
+use escapement_service::monitoring::notifications::input::TaskScope;
 use escapement_service::{AlertView, BacktestFinding};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

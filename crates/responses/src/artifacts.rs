@@ -1,6 +1,6 @@
 //! Response types for artifacts.
 
-use escapement_service::executions::artifacts::ArtifactView;
+use escapement_service::runs::executions::artifacts::ArtifactView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,7 +1,7 @@
 //! Bulk retries and cancellations.
 
 use escapement_domain::executions::bulk_operation as domain;
-use escapement_service::executions::bulk::filter_data;
+use escapement_service::runs::executions::bulk::filter_data;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;

@@ -1,6 +1,6 @@
 //! Why an execution or a run has failed.
 
-use escapement_service::executions::causes;
+use escapement_service::runs::executions::causes;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -2,7 +2,8 @@
 
 use escapement_domain::base::collecting::SharedSort as _;
 use escapement_service::Caller;
-use escapement_service::changes::{self, ChangeService};
+use escapement_service::admin::changes;
+use escapement_service::admin::changes::ChangeService;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;

@@ -1,9 +1,9 @@
 //! The cluster's members and leader.
 
 use escapement_actors::ports::DiskUse;
-use escapement_service::cluster::configuration::Reloaded;
-use escapement_service::cluster::service::{ClusterStatus, DiskStatus, NodeStatus};
-use escapement_service::secrets::master_keys::MasterKeyStatus;
+use escapement_service::admin::cluster::configuration::Reloaded;
+use escapement_service::admin::cluster::service::{ClusterStatus, DiskStatus, NodeStatus};
+use escapement_service::tasks::secrets::master_keys::MasterKeyStatus;
 use escapement_service::{NodeWork, WorkerState};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

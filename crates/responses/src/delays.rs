@@ -1,6 +1,6 @@
 //! Where the time of an execution went.
 
-use escapement_service::delays;
+use escapement_service::insight::delays;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,6 +1,6 @@
 //! Counts of executions: those that match a filter, and failures by cause.
 
-use escapement_service::executions::failure_groups;
+use escapement_service::runs::executions::failure_groups;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

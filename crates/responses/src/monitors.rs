@@ -1,7 +1,7 @@
 //! Response types for jobs that run elsewhere and report by pings.
 
 use escapement_domain::monitoring::monitor::{MonitorState, PingKind};
-use escapement_service::monitors::MonitorView;
+use escapement_service::monitoring::monitors::MonitorView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

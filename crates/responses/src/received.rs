@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_service::access::input::SecretScope;
-use escapement_service::limits::quota_input::QuotaBounds;
-use escapement_service::schedules::occurrence_input::Deed;
+use escapement_service::admin::access::input::SecretScope;
+use escapement_service::tasks::schedules::occurrence_input::Deed;
+use escapement_service::workers::limits::quota_input::QuotaBounds;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Master keys and their rotation.
 
 use escapement_domain::tenants::security::EncryptedKind;
-use escapement_service::secrets::master_keys::{MasterKeyStatus, ValueCounts};
+use escapement_service::tasks::secrets::master_keys::{MasterKeyStatus, ValueCounts};
 use escapement_service::{KeyRotation, UndecryptableValue};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

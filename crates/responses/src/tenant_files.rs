@@ -1,6 +1,6 @@
 //! The import of a tenant, and the end of its pause.
 
-use escapement_service::shards::ImportView;
+use escapement_service::admin::shards::ImportView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,7 +1,7 @@
 //! Response types for tenants and their moves between shards.
 
 use escapement_formats::string_enum;
-use escapement_service::shards::{LoadView, MovePhase, MoveReport, TenantView};
+use escapement_service::admin::shards::{LoadView, MovePhase, MoveReport, TenantView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,7 +1,8 @@
 //! Test cases: those of an execution, the history of one, and the flakiest of a task.
 
 use escapement_formats::string_enum;
-use escapement_service::test_results::{self, CaseCounts, CaseHistory, CaseStatus, FlakyCases, MergedCase};
+use escapement_service::runs::test_results;
+use escapement_service::runs::test_results::{CaseCounts, CaseHistory, CaseStatus, FlakyCases, MergedCase};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;

@@ -1,7 +1,8 @@
 //! The test results of a task over its latest runs.
 
 use escapement_formats::string_enum;
-use escapement_service::test_results::{self, CaseCause, CaseGroup, CaseTrend, QuarantinedCase, RunRemarks};
+use escapement_service::runs::test_results;
+use escapement_service::runs::test_results::{CaseCause, CaseGroup, CaseTrend, QuarantinedCase, RunRemarks};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -36,46 +36,17 @@
 //! | `audit` | events, hash chains, legal holds |
 //! | `cluster` | membership, configuration, backups |
 
-pub mod access;
-pub mod agents;
-pub mod alerts;
-pub mod audit;
-pub mod caller;
-pub mod changes;
-pub mod cluster;
-mod consistency;
-pub mod dates;
-pub mod delays;
-pub mod error;
-pub mod executions;
-mod feature;
-mod form_commands;
-pub mod hooks;
-pub mod ledger;
-pub mod limits;
-mod listing;
-mod lookups;
-pub mod monitors;
-pub mod notifications;
-mod offloading;
-pub mod problems;
-pub mod read_models;
-mod rejection_wording;
-pub mod reports;
-pub mod schedules;
-pub mod secrets;
-pub mod shards;
-pub mod starts;
-mod submit;
+pub mod admin;
+pub mod context;
+pub mod insight;
+pub mod monitoring;
+pub mod runs;
 pub mod tasks;
-pub mod test_results;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
-pub mod timers;
 pub mod workers;
-pub mod workflows;
 
 use std::fmt;
 use std::sync::Arc;
@@ -93,49 +64,49 @@ use escapement_executor::ProcessRules;
 use escapement_security::Vault;
 use escapement_security::reloadable::Reloadable;
 
-pub use self::access::api_keys::{ApiKeyInput, ApiKeyView, OwnedTasks, RotationInput};
-pub use self::access::revoked_tokens::RevokedTokenView;
-pub use self::access::users::DisabledUserView;
-pub use self::alerts::evaluation::BacktestFinding;
-pub use self::alerts::service::AlertView;
-pub use self::audit::activities::AuditedAction;
-pub use self::audit::event_feed::{EventFeed, FeedFilter};
-pub use self::audit::legal_holds::LegalHoldView;
-pub use self::caller::{Caller, Consistency, fingerprint};
-pub use self::cluster::configuration::{CertificateEnd, Configuration};
-pub use self::cluster::service::Cluster;
-pub use self::error::ServiceError;
-pub use self::form_commands::FormCommands;
-pub use self::limits::breakers::BreakerView;
-pub use self::limits::gates::{Claimant, GateKind, GateView};
-pub use self::limits::queues::{QueueDetails, QueueView};
-pub use self::limits::quotas::QuotaView;
-pub use self::monitors::pings::Signal;
-use self::notifications::Messenger;
-pub use self::notifications::service::{NotificationInput, NotificationView, ProblemView};
-pub use self::offloading::{LargeRead, ReadTurn};
-pub use self::read_models::{Outputs, ReadModels};
-pub use self::schedules::backfills::BackfillView;
-pub use self::schedules::calendars::{CalendarPage, CalendarView};
-pub use self::schedules::explanation::{ExplainedOccurrence, Explanation};
-pub use self::schedules::forecast::{ForecastQuery, Load, TenantLoad};
-pub use self::schedules::upcoming::Upcoming;
-pub use self::secrets::key_rotation::{KeyRotation, UndecryptableValue};
-pub use self::secrets::scopes::secret_guard;
-pub use self::secrets::service::{SecretChange, SecretView, secret_source};
+pub use self::admin::access::api_keys::{ApiKeyInput, ApiKeyView, OwnedTasks, RotationInput};
+pub use self::admin::access::revoked_tokens::RevokedTokenView;
+pub use self::admin::access::users::DisabledUserView;
+pub use self::admin::cluster::configuration::{CertificateEnd, Configuration};
+pub use self::admin::cluster::service::Cluster;
+pub use self::context::caller::{Caller, Consistency, fingerprint};
+pub use self::context::error::ServiceError;
+pub use self::context::form_commands::FormCommands;
+pub use self::context::offloading::{LargeRead, ReadTurn};
+pub use self::context::read_models::{Outputs, ReadModels};
+pub use self::insight::audit::activities::AuditedAction;
+pub use self::insight::audit::event_feed::{EventFeed, FeedFilter};
+pub use self::insight::audit::legal_holds::LegalHoldView;
+pub use self::monitoring::alerts::evaluation::BacktestFinding;
+pub use self::monitoring::alerts::service::AlertView;
+pub use self::monitoring::monitors::pings::Signal;
+use self::monitoring::notifications::Messenger;
+pub use self::monitoring::notifications::service::{NotificationInput, NotificationView, ProblemView};
+pub use self::runs::workflows::publications::{Published, UnstartedTask};
 pub use self::tasks::apply::{AppliedTasks, TaskChanges};
 pub use self::tasks::batch::TaskChangeError;
 pub use self::tasks::bulk::{BulkItem, BulkOutcome};
 pub use self::tasks::by_name::{PlannedChange, PlannedTask};
 pub use self::tasks::listing::{TaskFilter, TaskPage};
 pub use self::tasks::preview::Preview;
+pub use self::tasks::schedules::backfills::BackfillView;
+pub use self::tasks::schedules::calendars::{CalendarPage, CalendarView};
+pub use self::tasks::schedules::explanation::{ExplainedOccurrence, Explanation};
+pub use self::tasks::schedules::forecast::{ForecastQuery, Load, TenantLoad};
+pub use self::tasks::schedules::upcoming::Upcoming;
+pub use self::tasks::secrets::key_rotation::{KeyRotation, UndecryptableValue};
+pub use self::tasks::secrets::scopes::secret_guard;
+pub use self::tasks::secrets::service::{SecretChange, SecretView, secret_source};
 pub use self::tasks::versions::DefinitionVersion;
 pub use self::tasks::view::{TaskState, TaskView};
 pub use self::tasks::wait_reasons::Wait;
 pub use self::workers::callbacks::CallbackRouter;
 pub use self::workers::id_tokens::id_token_source;
+pub use self::workers::limits::breakers::BreakerView;
+pub use self::workers::limits::gates::{Claimant, GateKind, GateView};
+pub use self::workers::limits::queues::{QueueDetails, QueueView};
+pub use self::workers::limits::quotas::QuotaView;
 pub use self::workers::service::{ExternalWorkerView, NodeWork, WorkerState, WorkerView};
-pub use self::workflows::publications::{Published, UnstartedTask};
 
 /// How long the readiness check waits for a majority.
 const READY_WAIT: Duration = Duration::from_secs(1);
@@ -188,24 +159,24 @@ pub struct Service {
     process_rules: Reloadable<ProcessRules>,
     /// Has the roles that the configuration defines. Only the built-in roles are known without it.
     token_keys: Reloadable<Option<escapement_security::Keys>>,
-    reconciliations: Arc<schedules::fires::ReconciliationCache>,
+    reconciliations: Arc<tasks::schedules::fires::ReconciliationCache>,
     schedules: Arc<parking_lot::Mutex<ScheduleIndex>>,
-    tails: Arc<audit::event_tail::EventTails>,
-    listings: Arc<notifications::listing::Listings>,
-    activities: Arc<audit::activities::Activities>,
-    forecasts: Arc<schedules::forecast::Forecasts>,
-    alert_memory: Arc<alerts::current::AlertMemory>,
+    tails: Arc<insight::audit::event_tail::EventTails>,
+    listings: Arc<monitoring::notifications::listing::Listings>,
+    activities: Arc<insight::audit::activities::Activities>,
+    forecasts: Arc<tasks::schedules::forecast::Forecasts>,
+    alert_memory: Arc<monitoring::alerts::current::AlertMemory>,
     /// When this node first listed each condition whose beginning the state does not record.
-    onsets: Arc<problems::Onsets>,
-    gateway: Arc<agents::gateway::Gateway>,
+    onsets: Arc<monitoring::problems::Onsets>,
+    gateway: Arc<workers::agents::gateway::Gateway>,
     /// The URL under which users reach this node.
     site: Arc<std::sync::OnceLock<Arc<str>>>,
-    shards: Arc<shards::ShardState>,
-    result_copies: Arc<test_results::ResultCopies>,
+    shards: Arc<admin::shards::ShardState>,
+    result_copies: Arc<runs::test_results::ResultCopies>,
     /// Set only in the copy that [`Service::overriding_calendars`] returns.
     override_reason: Option<Arc<str>>,
     /// Set only in the copy that [`Service::correcting`] returns.
-    correction: Option<Arc<executions::corrections::RetryCorrection>>,
+    correction: Option<Arc<runs::executions::corrections::RetryCorrection>>,
 }
 
 impl fmt::Debug for Service {

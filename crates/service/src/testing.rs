@@ -44,8 +44,8 @@ use tokio::sync::watch;
 
 use self::files::{MemoryArtifacts, OutputsWithArtifacts};
 use super::{Caller, Consistency, Service, ServiceDependencies, ServiceError};
-use crate::cluster::service::{Cluster, ClusterError, ClusterStatus, NodeStatus};
-use crate::notifications::{Channel, DeliveryFailure, Message, Messenger};
+use crate::admin::cluster::service::{Cluster, ClusterError, ClusterStatus, NodeStatus};
+use crate::monitoring::notifications::{Channel, DeliveryFailure, Message, Messenger};
 use crate::workers::callbacks::CallbackRouter;
 
 /// 2026-03-01T12:00:00Z, when every test begins.
@@ -230,7 +230,7 @@ pub struct TestCluster {
     /// The API addresses of further nodes.
     pub others: Mutex<Vec<String>>,
     /// The disk that every node reports.
-    pub disk: Mutex<Option<crate::cluster::service::DiskStatus>>,
+    pub disk: Mutex<Option<crate::admin::cluster::service::DiskStatus>>,
 }
 
 impl TestCluster {

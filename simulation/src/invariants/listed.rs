@@ -15,7 +15,7 @@ use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::tenants::security::SecurityEvent;
-use escapement_service::problems::{Problem, ProblemKind};
+use escapement_service::monitoring::problems::{Problem, ProblemKind};
 
 use super::occurrences::{Truth, Truths, WorkAhead};
 use super::task_history::{TaskHistories, task_histories};

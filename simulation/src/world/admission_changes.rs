@@ -9,7 +9,7 @@ use std::sync::Arc;
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::placement::{BreakerState, ConcurrencyLimit};
 use escapement_domain::tasks::claims::label;
-use escapement_service::limits::pools::PoolDefinition;
+use escapement_service::workers::limits::pools::PoolDefinition;
 use escapement_service::{Caller, Service, ServiceError};
 
 use super::World;

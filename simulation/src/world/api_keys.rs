@@ -15,7 +15,7 @@ use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::tenants::security::{ApiKey, KeyLimits};
 use escapement_domain::workflows::{Approval, Step, StepWork};
 use escapement_security::{ApiKeyText, CustomRoles, Role};
-use escapement_service::workflows::approval_input::DecisionInput;
+use escapement_service::runs::workflows::approval_input::DecisionInput;
 use escapement_service::{ApiKeyInput, Caller, OwnedTasks, RotationInput, Service, ServiceError};
 use escapement_task_files::tasks::ValidatedTask;
 use futures::FutureExt;

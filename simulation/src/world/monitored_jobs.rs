@@ -12,7 +12,7 @@ use escapement_domain::monitoring::monitor::QUEUE;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
-use escapement_service::monitors::PingReport;
+use escapement_service::monitoring::monitors::PingReport;
 use escapement_service::{Caller, ServiceError, Signal};
 use escapement_task_files::tasks::ValidatedTask;
 use futures::FutureExt;

@@ -15,7 +15,7 @@ use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::state::PauseTerms;
 use escapement_formats::json;
 use escapement_security::CustomRoles;
-use escapement_service::changes::UndoOptions;
+use escapement_service::admin::changes::UndoOptions;
 use escapement_service::tasks::manual_start::StartedJobs;
 use escapement_service::{Caller, Service, ServiceError};
 use futures::future::join_all;

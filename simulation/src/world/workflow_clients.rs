@@ -13,9 +13,9 @@ use escapement_domain::tasks::scheduling_rules::Requirement;
 use escapement_domain::tenants::memory::MemorySettings;
 use escapement_domain::tenants::quota::Quota;
 use escapement_formats::json;
-use escapement_service::executions::corrections::RetryCorrection;
-use escapement_service::test_results::TargetName;
-use escapement_service::workflows::approval_input::decision;
+use escapement_service::runs::executions::corrections::RetryCorrection;
+use escapement_service::runs::test_results::TargetName;
+use escapement_service::runs::workflows::approval_input::decision;
 use escapement_service::{Caller, Service, ServiceError};
 use futures::FutureExt as _;
 

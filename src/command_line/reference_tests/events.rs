@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use escapement_service::notifications::notifiable_events;
+use escapement_service::monitoring::notifications::notifiable_events;
 
 /// Descriptions of the types that do not correspond to exactly one variant.
 const DESCRIPTIONS: [(&str, &str); 75] = [

@@ -21,7 +21,7 @@ use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_formats::json;
 use escapement_node::clock::{SystemClock, SystemEntropy};
-use escapement_service::schedules::calendar_input::calendar;
+use escapement_service::tasks::schedules::calendar_input::calendar;
 use escapement_task_files::import::read_task;
 use escapement_task_files::tasks::TaskNames;
 use serde_json::Value;

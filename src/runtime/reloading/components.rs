@@ -10,7 +10,7 @@ use escapement_agent::HostSettings;
 use escapement_http::ServerControl;
 use escapement_security::{DataKeys, Keys, Vault};
 use escapement_service::Service;
-use escapement_service::notifications::Sender;
+use escapement_service::monitoring::notifications::Sender;
 use escapement_telemetry::change_level;
 use tokio::sync::watch;
 

@@ -21,7 +21,7 @@ use escapement_responses::problem::Subcode;
 use escapement_security::TokenError;
 use escapement_security::agent_credentials::AgentKey;
 use escapement_service::ServiceError;
-use escapement_service::agents::gateway::{AuthenticatedAgent, JoinRequest, is_unknown_agent};
+use escapement_service::workers::agents::gateway::{AuthenticatedAgent, JoinRequest, is_unknown_agent};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use escapement_domain::tasks::change::Subject;
 use escapement_responses::List;
 use escapement_responses::changes::{RecordedChange, Undo};
-use escapement_service::changes::UndoOptions;
+use escapement_service::admin::changes::UndoOptions;
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{Paging, ReadConsistency};

@@ -12,7 +12,7 @@ use escapement_responses::audit::event::Checkpoint;
 use escapement_responses::ledger::export::{Evidence, scope};
 use escapement_responses::ledger::{LedgerHealth, LedgerItem, LedgerPage, PAGE_MAX, Selection, dates};
 use escapement_security::Permission;
-use escapement_service::ledger::{DAYS_MAX, LedgerQuery};
+use escapement_service::tasks::ledger::{DAYS_MAX, LedgerQuery};
 use escapement_service::{Caller, LargeRead, ServiceError};
 use utoipa::ToSchema;
 

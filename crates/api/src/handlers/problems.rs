@@ -8,7 +8,8 @@ use escapement_domain::base::identifier::TaskId;
 use escapement_domain::monitoring::ledger::Entry;
 use escapement_responses::ledger::LedgerItem;
 use escapement_responses::open_problems::{AffectedTask, OpenProblem, OpenProblemPage, ProblemRemedy};
-use escapement_service::{Caller, problems};
+use escapement_service::Caller;
+use escapement_service::monitoring::problems;
 
 use super::ledger::item;
 use crate::cursor::Listing;

@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::test_exemptions::TestExemption;
-use escapement_service::test_results::{TargetName, WantedTestExemption};
+use escapement_service::runs::test_results::{TargetName, WantedTestExemption};
 
 use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, TaskInPath};
 use crate::problem::Problem;

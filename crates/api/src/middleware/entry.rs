@@ -19,8 +19,8 @@ use escapement_boxed::boxed;
 use escapement_responses::cluster::MEMBERS_HEADER;
 use escapement_security::Principal;
 use escapement_service::Service;
-use escapement_service::agents::gateway::AuthenticatedAgent;
-use escapement_service::changes::UNDO_PREFIX;
+use escapement_service::admin::changes::UNDO_PREFIX;
+use escapement_service::workers::agents::gateway::AuthenticatedAgent;
 use escapement_telemetry::{CorrelationId, HttpLabels, Metrics, RequestSpan, Spans, StatusClass};
 use futures::TryFutureExt as _;
 

@@ -14,11 +14,11 @@ use escapement_formats::json;
 use escapement_security::agent_credentials::{AgentKey, JoinTokenText};
 use escapement_security::{ApiKeyText, Permission, bearer};
 use escapement_service::ServiceError;
-use escapement_service::limits::quota_input::quota_tenant;
-use escapement_service::monitors::PING_SECRET_PURPOSE;
-use escapement_service::notifications::ProblemLink;
-use escapement_service::shards::OpaqueCredential;
+use escapement_service::admin::shards::OpaqueCredential;
+use escapement_service::monitoring::monitors::PING_SECRET_PURPOSE;
+use escapement_service::monitoring::notifications::ProblemLink;
 use escapement_service::workers::input::lease_token;
+use escapement_service::workers::limits::quota_input::quota_tenant;
 
 use crate::access::Access;
 use crate::handlers::workers::files::lease_token_in;

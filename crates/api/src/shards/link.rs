@@ -16,7 +16,7 @@ use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::encoding::codec;
 use escapement_domain::messages::record::Hash;
 use escapement_security::{certificates, code_of, is_code_of};
-use escapement_service::shards::{LINK_MESSAGE_BYTES_MAX, LinkError, ShardLink, ShardSettings};
+use escapement_service::admin::shards::{LINK_MESSAGE_BYTES_MAX, LinkError, ShardLink, ShardSettings};
 use escapement_telemetry::keepalive::with_keepalive;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;

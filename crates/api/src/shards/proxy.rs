@@ -17,7 +17,7 @@ use actix_web::{HttpMessage as _, HttpRequest, HttpResponse};
 use escapement_actors::concurrency;
 use escapement_domain::messages::record::Hash;
 use escapement_service::ServiceError;
-use escapement_service::shards::HOPS_MAX;
+use escapement_service::admin::shards::HOPS_MAX;
 use escapement_telemetry::CorrelationId;
 use futures::channel::mpsc;
 use futures::{SinkExt as _, StreamExt as _, stream};

@@ -22,7 +22,7 @@ use escapement_formats::duration::{LenientDuration, parse_with_months};
 use escapement_formats::text;
 use escapement_responses::access::{ApiKey, NewApiKey};
 use escapement_security::{CustomRole, CustomRoles, Keys, MintError, Role, TrustSettings};
-use escapement_service::access::input::TokenToRevoke;
+use escapement_service::admin::access::input::TokenToRevoke;
 use serde_json::{Value, json};
 
 use super::user;

@@ -8,7 +8,7 @@ use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
 use escapement_domain::base::collecting::SharedSort as _;
 use escapement_responses::access::{ApiKey, DisabledUser, OwnedTask};
-use escapement_service::access::input::WantedOwner;
+use escapement_service::admin::access::input::WantedOwner;
 use serde_json::json;
 
 use crate::arguments::listing::ListOptions;

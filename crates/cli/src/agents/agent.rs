@@ -11,8 +11,8 @@ use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::zone::Zone;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_responses::agents::{Agent, JoinToken, NewJoinToken};
-use escapement_service::agents::input::WantedAgentLabels;
-use escapement_service::alerts::HostRule;
+use escapement_service::monitoring::alerts::HostRule;
+use escapement_service::workers::agents::input::WantedAgentLabels;
 use serde_json::json;
 
 use super::drain::{AgentSelection, DrainOptions};

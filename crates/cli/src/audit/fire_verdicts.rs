@@ -11,7 +11,7 @@ use escapement_domain::base::identifier::TaskId;
 use escapement_domain::monitoring::ledger::Verdict;
 use escapement_responses::ledger::{LedgerPage, Selection};
 use escapement_responses::schedules::fires::AuditedFire;
-use escapement_service::ledger::{DAYS_MAX, LedgerQuery};
+use escapement_service::tasks::ledger::{DAYS_MAX, LedgerQuery};
 
 use crate::ledger::offline::Recomputed;
 use crate::ledger::{self, dates_around};

@@ -7,7 +7,7 @@ use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::zone::Zone;
 use escapement_responses::audit::legal_hold::LegalHold;
-use escapement_service::audit::legal_hold_input::WantedLegalHold;
+use escapement_service::insight::audit::legal_hold_input::WantedLegalHold;
 
 use crate::arguments::completion::task_names;
 use crate::arguments::listing::ListOptions;

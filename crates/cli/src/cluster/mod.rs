@@ -20,7 +20,7 @@ use escapement_client::screen::{Screen, note, or_dash};
 use escapement_client::system::Stopwatch;
 use escapement_client::table::{Narrow, Table, fits};
 use escapement_responses::cluster::{Cluster, Disk, Node};
-use escapement_service::cluster::input::{NewNode, Successor};
+use escapement_service::admin::cluster::input::{NewNode, Successor};
 use serde_json::{Value, json};
 
 use self::history_pace::HistoryPace;

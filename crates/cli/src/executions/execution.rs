@@ -10,7 +10,7 @@ use escapement_client::zone::Zone;
 use escapement_responses::List;
 use escapement_responses::executions::{Attempt, Execution};
 use escapement_responses::failure_groups::ExecutionCount;
-use escapement_service::limits::gate_input::ExecutionChange;
+use escapement_service::workers::limits::gate_input::ExecutionChange;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 

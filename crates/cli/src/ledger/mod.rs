@@ -22,7 +22,7 @@ use escapement_domain::monitoring::ledger::{Day, Entry, Verdict};
 use escapement_domain::schedule::{BusinessClock, local_time};
 use escapement_responses::ledger::export::{Evidence, scope};
 use escapement_responses::ledger::{LedgerPage, PAGE_MAX, Selection, dates};
-use escapement_service::ledger::{DAYS_MAX, LedgerQuery};
+use escapement_service::tasks::ledger::{DAYS_MAX, LedgerQuery};
 
 use self::offline::Recomputed;
 use crate::arguments::completion::task_names;

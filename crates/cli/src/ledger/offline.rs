@@ -12,7 +12,7 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::record::{ChainHead, Record, link};
 use escapement_domain::monitoring::ledger::{Day, Entry, Ledger, NoRows};
 use escapement_domain::tenants::shard::original_of;
-use escapement_service::ledger::{LedgerQuery, LedgerView};
+use escapement_service::tasks::ledger::{LedgerQuery, LedgerView};
 
 use crate::audit::data_source::DataSource;
 use crate::audit::fetching::FetchScope;

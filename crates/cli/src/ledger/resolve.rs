@@ -12,7 +12,7 @@ use escapement_client::table::visible;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::{Day, Verdict};
 use escapement_responses::ledger::{LedgerItem, LedgerPage};
-use escapement_service::ledger::LedgerQuery;
+use escapement_service::tasks::ledger::LedgerQuery;
 use serde_json::json;
 
 use super::{ConnectionOptions, clock_for, dates_around, fetch, with_node};

@@ -20,7 +20,7 @@ use escapement_client::selection::Selection;
 use escapement_client::{runtime, system};
 use escapement_domain::monitoring::monitor::slug_of;
 use escapement_responses::monitors::PingAddress;
-use escapement_service::monitors::OutputTail;
+use escapement_service::monitoring::monitors::OutputTail;
 use futures::StreamExt as _;
 use futures::stream::{self, select_all};
 use rustix::process::{Pid, Signal, kill_process};

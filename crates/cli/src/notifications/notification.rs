@@ -13,8 +13,8 @@ use escapement_client::zone::Zone;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::received::Notification;
-use escapement_service::notifications::Channel;
-use escapement_service::notifications::input::{Acknowledgement, Replay};
+use escapement_service::monitoring::notifications::Channel;
+use escapement_service::monitoring::notifications::input::{Acknowledgement, Replay};
 use serde_json::{Map, Value, json};
 
 use super::notification_view::{describe, show, table, undelivered_count, undelivered_table};

@@ -11,7 +11,7 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::OpenEnum;
 use escapement_responses::received::OccurrenceOutcome;
 use escapement_responses::schedules::occurrence::ChangedOccurrence;
-use escapement_service::schedules::occurrence_input::{Deed, OccurrenceChange};
+use escapement_service::tasks::schedules::occurrence_input::{Deed, OccurrenceChange};
 
 use crate::arguments::time_input::parse_instant;
 use crate::tasks::task::TaskName;

@@ -13,7 +13,7 @@ use escapement_client::table::Table;
 use escapement_client::zone::Zone;
 use escapement_domain::base::limits::SECRET_BYTES_MAX;
 use escapement_responses::access::Secret;
-use escapement_service::access::input::{SecretScope, SecretValue};
+use escapement_service::admin::access::input::{SecretScope, SecretValue};
 use serde_json::json;
 
 use crate::access::token::parse_label;

@@ -22,7 +22,7 @@ use escapement_client::table::{Sheet, visible};
 use escapement_responses::secrets::Undecryptable;
 use escapement_responses::tenant_files::{LeftOutWork, ResumedTenant, TenantImport};
 use escapement_security::Vault;
-use escapement_service::shards::{ExportFileError, ExportHeader, ExportReader, TenantExport};
+use escapement_service::admin::shards::{ExportFileError, ExportHeader, ExportReader, TenantExport};
 use serde_json::{Value, json};
 
 use crate::cluster::download::{self, download};

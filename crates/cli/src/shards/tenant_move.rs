@@ -15,7 +15,7 @@ use escapement_client::system::Stopwatch;
 use escapement_responses::OpenEnum;
 use escapement_responses::cluster::Cluster;
 use escapement_responses::tenants::{TenantMove, TenantPhase};
-use escapement_service::shards::MoveTarget;
+use escapement_service::admin::shards::MoveTarget;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long the command retries while nodes are unavailable.

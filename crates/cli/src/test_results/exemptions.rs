@@ -16,8 +16,8 @@ use escapement_responses::List;
 use escapement_responses::executions::Execution;
 use escapement_responses::test_exemptions::TestExemption;
 use escapement_responses::test_trend::{QuarantinedTest, TestTrend};
-use escapement_service::test_results::SPLIT_SCRIPT_VARIABLE;
-use escapement_service::test_results::runner_arguments::{Runner, write_plugin};
+use escapement_service::runs::test_results::SPLIT_SCRIPT_VARIABLE;
+use escapement_service::runs::test_results::runner_arguments::{Runner, write_plugin};
 use serde_json::json;
 
 use super::execution_of;

@@ -9,7 +9,7 @@ use clap::Args;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_domain::workflows::split::COUNT_VARIABLE;
-use escapement_service::test_results::SPLIT_SCRIPT_VARIABLE;
+use escapement_service::runs::test_results::SPLIT_SCRIPT_VARIABLE;
 
 const EXAMPLES: &str = "Examples:
   git ls-files 'tests/test_*.py' | escapement tests split | xargs -r pytest --junitxml report.xml

@@ -9,7 +9,7 @@ use escapement_client::zone::Zone;
 use escapement_domain::base::timestamp::Span;
 use escapement_responses::test_results::TestCounts;
 use escapement_responses::test_trend::{TestCaseTrend, TestGroupCounts, TestRun, TestTrend};
-use escapement_service::test_results::{CaseCounts, short_commit};
+use escapement_service::runs::test_results::{CaseCounts, short_commit};
 
 use super::{first_line, quarantine_mark, step, with_more};
 

@@ -11,7 +11,7 @@ use escapement_client::table::visible;
 use escapement_client::zone::Zone;
 use escapement_formats::text;
 use escapement_responses::workflows::publication::Published;
-use escapement_service::workflows::publication_input::Publication;
+use escapement_service::runs::workflows::publication_input::Publication;
 use serde_json::value::RawValue;
 
 use crate::audit::watching::WatchOptions;

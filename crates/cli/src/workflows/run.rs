@@ -17,7 +17,7 @@ use escapement_domain::workflows::Workspace;
 use escapement_responses::executions::Execution;
 use escapement_responses::workflows::run::{Run, Step};
 use escapement_responses::workflows::steps::{MatrixItem, MatrixProgress, item_label};
-use escapement_service::workflows::step_summary::StepSummary;
+use escapement_service::runs::workflows::step_summary::StepSummary;
 use serde_json::Value;
 
 use super::host_grid::{NAMES_IN_LINE_MAX, host_grid, host_names};

@@ -8,7 +8,7 @@ use escapement_domain::base::identifier::TaskId;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::ledger::Day;
-use escapement_service::audit::task_names::TaskNames;
+use escapement_service::insight::audit::task_names::TaskNames;
 use escapement_service::{Caller, Service, ServiceError};
 
 use super::sentence::{actor_of, is_program, may_be_action, sentence, task_in};

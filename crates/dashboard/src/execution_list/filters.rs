@@ -5,7 +5,7 @@ use escapement_domain::base::identifier::TaskId;
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::Status;
 use escapement_service::TaskFilter;
-use escapement_service::agents::check_name;
+use escapement_service::workers::agents::check_name;
 
 use super::task_name;
 use crate::formatting::StatusIcon;

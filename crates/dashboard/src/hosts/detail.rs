@@ -11,9 +11,9 @@ use escapement_domain::hosts::{Labels, is_node_host};
 use escapement_domain::messages::command::Programs;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
-use escapement_service::agents::AgentView;
-use escapement_service::agents::input::agent_labels;
-use escapement_service::read_models::ExecutionQuery;
+use escapement_service::context::read_models::ExecutionQuery;
+use escapement_service::workers::agents::AgentView;
+use escapement_service::workers::agents::input::agent_labels;
 use escapement_service::{TaskFilter, TaskState};
 use serde::Deserialize;
 

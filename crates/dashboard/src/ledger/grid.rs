@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 use chrono::Datelike as _;
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::monitoring::ledger::{Counts, Day, TaskDays, Verdict};
-use escapement_service::ledger::LedgerQuery;
-use escapement_service::reports::verdicts::summary;
+use escapement_service::insight::reports::verdicts::summary;
+use escapement_service::tasks::ledger::LedgerQuery;
 use escapement_service::{Caller, Consistency, ServiceError};
 
 use crate::formatting::{StatusIcon, grouped};

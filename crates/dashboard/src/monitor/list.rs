@@ -6,7 +6,7 @@ use escapement_domain::base::identifier::TaskId;
 use escapement_domain::executions::state::Status;
 use escapement_domain::monitoring::monitor::{MonitorState, PingKind};
 use escapement_security::Permission;
-use escapement_service::monitors::{MonitorQuery, MonitorView, OVERVIEW_MONITORS_MAX};
+use escapement_service::monitoring::monitors::{MonitorQuery, MonitorView, OVERVIEW_MONITORS_MAX};
 use escapement_service::{Caller, Consistency};
 
 use crate::formatting::{DisplayTime, StatusIcon, counted};

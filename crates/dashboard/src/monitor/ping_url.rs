@@ -3,7 +3,7 @@
 use askama::Template;
 use escapement_domain::base::identifier::TaskId;
 use escapement_service::ServiceError;
-use escapement_service::monitors::PING_SECRET_PURPOSE;
+use escapement_service::monitoring::monitors::PING_SECRET_PURPOSE;
 
 use crate::confirm::Confirmation;
 use crate::frame::{Frame, Page, PageError, Visitor, see_other};

@@ -2,7 +2,7 @@
 
 use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_service::ProblemView;
-use escapement_service::notifications::IncidentView;
+use escapement_service::monitoring::notifications::IncidentView;
 
 use super::describe_state;
 use crate::csv::{Rows, optional_cell as cell, table};

@@ -5,8 +5,8 @@ use escapement_domain::hosts::is_node_host;
 use escapement_domain::monitoring::ledger::Verdict;
 use escapement_responses::open_problems::undone_work;
 use escapement_security::Permission;
-use escapement_service::problems::{Problem, ProblemKind, Remedy};
-use escapement_service::read_models::ExecutionRow;
+use escapement_service::context::read_models::ExecutionRow;
+use escapement_service::monitoring::problems::{Problem, ProblemKind, Remedy};
 use escapement_service::{ServiceError, TaskState, TaskView};
 
 use crate::formatting::{DisplayTime, StatusIcon};

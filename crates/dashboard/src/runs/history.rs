@@ -11,7 +11,7 @@ use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::starts::StartEvent;
 use escapement_domain::workflows::WorkflowEvent;
-use escapement_service::read_models::{AttemptWorker, ExecutionRow, StreamPage};
+use escapement_service::context::read_models::{AttemptWorker, ExecutionRow, StreamPage};
 use escapement_service::{Caller, Consistency, Service, ServiceError};
 
 use crate::formatting::{DisplayTime, format_duration};

@@ -10,7 +10,7 @@ use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_api::request::Parameters;
 use escapement_service::ServiceError;
-use escapement_service::read_models::{AttemptEnding, ExecutionRow, LineStream, OutputLine};
+use escapement_service::context::read_models::{AttemptEnding, ExecutionRow, LineStream, OutputLine};
 use futures::{StreamExt as _, stream};
 
 use super::log_reader::{LineBatch, LogReader};

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use askama::filters::{Escaper as _, Html};
-use escapement_service::read_models::{LineStream, OutputLine};
+use escapement_service::context::read_models::{LineStream, OutputLine};
 
 use crate::output::{StyledSpan, pieces};
 

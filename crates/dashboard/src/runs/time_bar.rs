@@ -2,7 +2,7 @@
 
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
-use escapement_service::read_models::{AttemptEnding, ExecutionQuery, ExecutionRow};
+use escapement_service::context::read_models::{AttemptEnding, ExecutionQuery, ExecutionRow};
 use escapement_service::{Caller, Consistency};
 
 use crate::formatting::format_duration;

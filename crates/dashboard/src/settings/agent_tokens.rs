@@ -2,7 +2,7 @@
 
 use escapement_api::problem::Problem;
 use escapement_responses::agents::JoinToken;
-use escapement_service::agents::input::join_token;
+use escapement_service::workers::agents::input::join_token;
 use serde_json::{Value, json};
 
 use super::form::Control::{Labels, Lines, Number, Text};

@@ -3,8 +3,8 @@
 use escapement_api::problem::Problem;
 use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_responses::alerts::Alert;
-use escapement_service::alerts::input::alert_rule;
-use escapement_service::alerts::{AlertMetric, HostMetric, ResultRule};
+use escapement_service::monitoring::alerts::input::alert_rule;
+use escapement_service::monitoring::alerts::{AlertMetric, HostMetric, ResultRule};
 use serde_json::{Value, json};
 
 use super::form::Control::{Flag, Number, Select, Text};

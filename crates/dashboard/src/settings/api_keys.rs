@@ -5,7 +5,7 @@ use escapement_api::problem::Problem;
 use escapement_responses::access::ApiKey;
 use escapement_security::{CustomRoles, Permission, Role};
 use escapement_service::OwnedTasks;
-use escapement_service::access::input::api_key;
+use escapement_service::admin::access::input::api_key;
 use serde_json::{Value, json};
 
 use super::form::Control::{Checkboxes, Labels, Lines, Text};

@@ -5,7 +5,7 @@ use escapement_domain::base::limits::CALENDARS_MAX;
 use escapement_domain::schedule::calendar::CalendarMode;
 use escapement_responses::schedules::calendar::Calendar;
 use escapement_security::Permission;
-use escapement_service::schedules::calendar_input::{CalendarBody, calendar};
+use escapement_service::tasks::schedules::calendar_input::{CalendarBody, calendar};
 use serde_json::{Value, json};
 
 use super::form::Control::{Flag, Lines, Paragraph, Select, Text};

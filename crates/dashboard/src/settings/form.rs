@@ -5,7 +5,7 @@
 
 use escapement_api::problem::Problem;
 use escapement_service::fingerprint;
-use escapement_service::hooks::input::{MASK, referenced_secret};
+use escapement_service::runs::hooks::input::{MASK, referenced_secret};
 use serde_json::{Map, Value, json};
 
 use super::invalid;

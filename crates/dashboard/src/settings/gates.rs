@@ -5,8 +5,8 @@ use escapement_domain::base::limits::CAPACITY_MAX;
 use escapement_domain::placement::ConcurrencyLimit;
 use escapement_formats::json::read;
 use escapement_responses::limits::gate::{Limit, Pool};
-use escapement_service::limits::gate_input::{LimitCapacity, limit};
-use escapement_service::limits::pools::pool_definition;
+use escapement_service::workers::limits::gate_input::{LimitCapacity, limit};
+use escapement_service::workers::limits::pools::pool_definition;
 use serde_json::{Value, json};
 
 use super::form::Control::{Lines, Number, Select, Text};

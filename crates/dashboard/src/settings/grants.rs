@@ -2,7 +2,7 @@
 
 use escapement_api::problem::Problem;
 use escapement_responses::access::Grant;
-use escapement_service::access::grants::wanted_grant;
+use escapement_service::admin::access::grants::wanted_grant;
 use serde_json::{Value, json};
 
 use super::api_keys::custom_roles;

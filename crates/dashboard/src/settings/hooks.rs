@@ -2,8 +2,8 @@
 
 use escapement_api::problem::Problem;
 use escapement_responses::hooks::Hook;
-use escapement_service::hooks::HookView;
-use escapement_service::hooks::input::{MASK, hook};
+use escapement_service::runs::hooks::HookView;
+use escapement_service::runs::hooks::input::{MASK, hook};
 use serde_json::{Value, json};
 
 use super::form::Control::{Credential, Labels, Lines, Select, Text};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use actix_web::HttpResponse;
 use escapement_api::problem::Problem;
 use escapement_responses::access::ApiKey;
-use escapement_service::access::input::{keys_to_confirm, rotation};
+use escapement_service::admin::access::input::{keys_to_confirm, rotation};
 use escapement_service::{Caller, OwnedTasks};
 
 use super::api_keys::ApiKeys;

@@ -6,9 +6,9 @@ use escapement_domain::tasks::definition::{Definition, WorkKind as TaskKind};
 use escapement_formats::json::ValidationError;
 use escapement_responses::notifications::Notification;
 use escapement_security::Permission;
-use escapement_service::hooks::input::MASK;
-use escapement_service::notifications::input::{ESCALATIONS_MAX, notification};
-use escapement_service::notifications::{CLUSTER_EVENTS, notifiable_events};
+use escapement_service::monitoring::notifications::input::{ESCALATIONS_MAX, notification};
+use escapement_service::monitoring::notifications::{CLUSTER_EVENTS, notifiable_events};
+use escapement_service::runs::hooks::input::MASK;
 use serde_json::{Value, json};
 
 use super::form::Control::{Checkboxes, Credential, Flag, Labels, Lines, Number, Select, Text};

@@ -3,7 +3,7 @@
 use escapement_api::problem::Problem;
 use escapement_domain::tasks::definition::Definition;
 use escapement_responses::access::Secret;
-use escapement_service::access::input::secret_change;
+use escapement_service::admin::access::input::secret_change;
 use escapement_service::tasks::redaction::texts_with_secrets;
 use serde_json::{Value, json};
 

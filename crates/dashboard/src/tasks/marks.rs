@@ -1,7 +1,7 @@
 //! The chart of a task's latest executions in the task list.
 
 use escapement_domain::executions::state::Status;
-use escapement_service::read_models::ExecutionRow;
+use escapement_service::context::read_models::ExecutionRow;
 
 use super::LateRuns;
 use crate::formatting::counted;

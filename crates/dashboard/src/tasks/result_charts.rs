@@ -1,6 +1,6 @@
 //! The charts of the numbers that alert rules watch in a task's results, and of its resources: one point per run, from the oldest.
 
-use escapement_service::alerts::{ResultRule, ResultSeries};
+use escapement_service::monitoring::alerts::{ResultRule, ResultSeries};
 
 use crate::zone::Zone;
 

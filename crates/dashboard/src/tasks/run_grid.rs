@@ -5,8 +5,8 @@ use std::sync::Arc;
 use escapement_domain::base::timestamp::Span;
 use escapement_domain::executions::state::Status;
 use escapement_domain::monitoring::ledger::Verdict;
-use escapement_service::read_models::ExecutionRow;
-use escapement_service::workflows::steps::{WorkflowStep, WorkflowView};
+use escapement_service::context::read_models::ExecutionRow;
+use escapement_service::runs::workflows::steps::{WorkflowStep, WorkflowView};
 use escapement_service::{Caller, Consistency, LargeRead, TaskView};
 
 use super::LateRuns;

@@ -5,7 +5,7 @@ use escapement_api::handlers::test_results::group;
 use escapement_api::request::Parameters;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_formats::csv::{self, Quoting};
-use escapement_service::test_results::{
+use escapement_service::runs::test_results::{
     CaseGroup, CaseStatus, CaseTrend, NEW_FAILURE_RUNS, QuarantinedCase, TestRun, TestTrend,
 };
 

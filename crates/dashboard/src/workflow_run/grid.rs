@@ -1,9 +1,9 @@
 //! The grid of hosts by steps on the page of a run.
 
 use escapement_domain::executions::state::Status;
-use escapement_service::executions::causes::error_of;
-use escapement_service::read_models::ExecutionRow;
-use escapement_service::workflows::host_grid::{HostGrid, HostRow};
+use escapement_service::context::read_models::ExecutionRow;
+use escapement_service::runs::executions::causes::error_of;
+use escapement_service::runs::workflows::host_grid::{HostGrid, HostRow};
 
 use super::Run;
 use super::steps::{explain, icon_of};

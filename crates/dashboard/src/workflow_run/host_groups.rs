@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use escapement_domain::base::collecting::SharedSort as _;
 use escapement_domain::executions::state::Status;
-use escapement_service::agents::AgentView;
-use escapement_service::executions::causes::{error_of, pattern_of};
-use escapement_service::read_models::{ExecutionQuery, ExecutionRow};
-use escapement_service::workflows::steps::WorkflowStep;
+use escapement_service::context::read_models::{ExecutionQuery, ExecutionRow};
+use escapement_service::runs::executions::causes::{error_of, pattern_of};
+use escapement_service::runs::workflows::steps::WorkflowStep;
+use escapement_service::workers::agents::AgentView;
 
 use super::Run;
 use super::steps::{explain, items_address};

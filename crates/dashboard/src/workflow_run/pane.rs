@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::executions::state::{Occurrence, Status};
-use escapement_service::executions::artifacts::ArtifactQuery;
-use escapement_service::read_models::ExecutionRow;
-use escapement_service::test_results::CaseStatus;
+use escapement_service::context::read_models::ExecutionRow;
+use escapement_service::runs::executions::artifacts::ArtifactQuery;
+use escapement_service::runs::test_results::CaseStatus;
 
 use super::Run;
 use super::host_groups::HostFacts;

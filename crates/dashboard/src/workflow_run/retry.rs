@@ -3,8 +3,8 @@
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::executions::state::Status;
 use escapement_domain::workflows::Plan;
-use escapement_service::executions::corrections::RetryCorrection;
-use escapement_service::workflows::steps::WorkflowView;
+use escapement_service::runs::executions::corrections::RetryCorrection;
+use escapement_service::runs::workflows::steps::WorkflowView;
 
 use crate::confirm::Confirmation;
 use crate::frame::{Frame, Page, PageError, Visitor, encoded, see_other};

@@ -2,7 +2,7 @@
 
 use escapement_domain::base::collecting::SharedSort as _;
 use escapement_domain::executions::state::Status;
-use escapement_service::workflows::steps::WorkflowStep;
+use escapement_service::runs::workflows::steps::WorkflowStep;
 
 use super::Run;
 use super::timeline::TimeAxis;

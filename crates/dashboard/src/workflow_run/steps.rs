@@ -5,10 +5,10 @@ use escapement_api::request::Parameters;
 use escapement_domain::base::timestamp::Span;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_responses::workflows::steps::host_reason;
-use escapement_service::executions::causes::error_of;
-use escapement_service::read_models::ExecutionRow;
-use escapement_service::workflows::approvals::RecordedDecision;
-use escapement_service::workflows::steps::WorkflowStep;
+use escapement_service::context::read_models::ExecutionRow;
+use escapement_service::runs::executions::causes::error_of;
+use escapement_service::runs::workflows::approvals::RecordedDecision;
+use escapement_service::runs::workflows::steps::WorkflowStep;
 
 use super::Run;
 use super::timeline::{Bar, TimeAxis};

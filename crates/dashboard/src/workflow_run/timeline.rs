@@ -4,7 +4,7 @@
 
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
-use escapement_service::read_models::{AttemptEnding, ExecutionRow};
+use escapement_service::context::read_models::{AttemptEnding, ExecutionRow};
 
 use super::Run;
 

@@ -17,7 +17,7 @@ use escapement_domain::messages::command::{
 };
 use escapement_domain::messages::record::Hash;
 use escapement_security::Role;
-use escapement_service::executions::follow::{OutputFollower, OutputUpdate};
+use escapement_service::runs::executions::follow::{OutputFollower, OutputUpdate};
 use escapement_service::testing::{NOW, caller};
 use serde_json::{Value, json};
 

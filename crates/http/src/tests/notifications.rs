@@ -1,7 +1,7 @@
 //! The notification API.
 
 use actix_web::http::Method;
-use escapement_service::notifications::DeliveryFailure;
+use escapement_service::monitoring::notifications::DeliveryFailure;
 use serde_json::{Value, json};
 
 use super::{Api, ApiRequest, items};

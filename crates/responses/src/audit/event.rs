@@ -4,7 +4,7 @@ use escapement_audit::json::AuditEvent;
 use escapement_audit::{KnownChain, signed_part};
 use escapement_domain::messages::record::Hash;
 use escapement_security::ClusterKey;
-use escapement_service::audit::service::HashChainRoots;
+use escapement_service::insight::audit::service::HashChainRoots;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

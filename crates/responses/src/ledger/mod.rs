@@ -10,7 +10,7 @@ use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::{Counts, Day, Entry, TaskDays, Verdict};
-use escapement_service::ledger::LedgerView;
+use escapement_service::tasks::ledger::LedgerView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

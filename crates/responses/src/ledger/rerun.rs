@@ -2,7 +2,7 @@
 
 use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_formats::json::raw;
-use escapement_service::dates::{ListedRerun, RerunRequest};
+use escapement_service::runs::dates::{ListedRerun, RerunRequest};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;

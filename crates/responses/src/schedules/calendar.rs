@@ -2,7 +2,7 @@
 
 use escapement_domain::schedule::calendar as domain;
 use escapement_service::CalendarView;
-use escapement_service::schedules::calendar_input::CalendarBody;
+use escapement_service::tasks::schedules::calendar_input::CalendarBody;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

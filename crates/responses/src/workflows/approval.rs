@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::tasks::parameter_kinds::concealed;
-use escapement_service::workflows::approvals::{ApprovalReview, RecordedDecision, ReviewedArtifact};
+use escapement_service::runs::workflows::approvals::{ApprovalReview, RecordedDecision, ReviewedArtifact};
 use escapement_task_files::tasks::written_parameters;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use escapement_formats::string_enum;
-use escapement_service::access::ScopedNames;
-use escapement_service::workflows::host_grid::HostGrid;
-use escapement_service::workflows::runs::{self, RunView, StepView};
+use escapement_service::admin::access::ScopedNames;
+use escapement_service::runs::workflows::host_grid::HostGrid;
+use escapement_service::runs::workflows::runs;
+use escapement_service::runs::workflows::runs::{RunView, StepView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -26,14 +26,13 @@ use escapement_task_files::tasks::{
 };
 use utoipa::ToSchema;
 
-use super::Occasion;
-use super::TaskService;
 use super::apply_order::predecessors_first;
 use super::batch::{TaskChangeError, change_result};
 use super::by_name::already_matches;
 use super::successors::{EarlierTasks, OtherTasks};
-use crate::caller::Caller;
-use crate::error::ServiceError;
+use super::{Occasion, TaskService};
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
 
 /// Maximum planning attempts when others change the same tasks concurrently.
 const PLAN_ATTEMPTS_MAX: usize = 8;
@@ -202,7 +201,7 @@ impl<'a> TaskService<'a> {
         let mut items = Vec::from_iter(changes.into_values());
         // An invalid task is not among the planned ones, so the others would be compared with its stored version.
         if errors.is_empty() {
-            let planned = crate::dates::planned_tasks(&items);
+            let planned = crate::runs::dates::planned_tasks(&items);
             let written = items.iter().filter_map(|(pointer, change)| Some((pointer, change.definition()?)));
             let found = written.flat_map(|(pointer, it)| self.relation_errors(caller, it, &planned, pointer));
             let saved: BTreeSet<_> = ids.iter().chain(request.delete.keys()).collect_tree();

@@ -1,8 +1,8 @@
 //! Checks that the caller may save an action, and records the caller's rights in the definition.
 //!
 //! An action runs later, without a token. The recorded [`Author`] lets a node repeat the check when an
-//! attempt starts: see [`builtin_rights`](crate::access::builtin_rights) and
-//! [`secret_scopes`](crate::secrets::scopes). A definition without an author was saved by its owner without a
+//! attempt starts: see [`builtin_rights`](crate::admin::access::builtin_rights) and
+//! [`secret_scopes`](crate::tasks::secrets::scopes). A definition without an author was saved by its owner without a
 //! label limit, or before format 15.
 //!
 //! The replica itself starts no attempt for a disabled owner (`tasks/rules/owners`).
@@ -20,9 +20,9 @@ use escapement_security::{Permission, Principal, Reference, references};
 
 use super::TaskService;
 use super::redaction::texts_with_secrets;
-use crate::access::owner_grant::with_owner_grant;
-use crate::access::steps::StepUse;
-use crate::caller::Caller;
+use crate::admin::access::owner_grant::with_owner_grant;
+use crate::admin::access::steps::StepUse;
+use crate::context::caller::Caller;
 
 /// The labels to which a principal's API key is limited; none for other principals.
 pub(crate) fn label_limit(principal: &Principal) -> &[Arc<str>] {

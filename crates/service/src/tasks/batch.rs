@@ -12,8 +12,8 @@ use escapement_formats::json::ValidationError;
 
 use super::TaskService;
 use super::references::TaskReferences;
-use crate::caller::Caller;
-use crate::error::ServiceError;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
 
 /// Why no change was made.
 #[derive(Debug)]

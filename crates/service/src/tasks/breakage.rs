@@ -23,7 +23,7 @@ use escapement_task_files::tasks::{BREAKING_CHANGE, is_required_parameter, new_s
 
 use super::TaskService;
 use super::waiting_jobs::older_version_warning;
-use crate::caller::Caller;
+use crate::context::caller::Caller;
 
 /// The callers, the timers and the open executions of one task that are checked.
 const CHECKED_MAX: usize = 1_000;

@@ -21,9 +21,9 @@ use escapement_task_files::tasks::{RequestedState, ValidatedTask};
 
 use super::TaskService;
 use super::references::{TaskReferences, refused_among};
-use crate::caller::Caller;
-use crate::consistency::CONSISTENCY_TIMEOUT;
-use crate::error::ServiceError;
+use crate::context::caller::Caller;
+use crate::context::consistency::CONSISTENCY_TIMEOUT;
+use crate::context::error::ServiceError;
 
 /// Ids derived from a key contain the start of a time slot of this length, in milliseconds.
 const SLOT_MILLIS: u64 = Span::minutes(10).0;

@@ -20,13 +20,12 @@ use escapement_task_files::tasks::{
     RequestedState, TaskNames, ValidatedTask, predecessor_names, written_predecessors,
 };
 
-use super::Occasion;
-use super::TaskService;
 use super::listing::TaskFilter;
 use super::successors::EarlierTasks;
 use super::view::{TaskState, TaskView};
-use crate::caller::{Caller, Consistency, fingerprint};
-use crate::error::ServiceError;
+use super::{Occasion, TaskService};
+use crate::context::caller::{Caller, Consistency, fingerprint};
+use crate::context::error::ServiceError;
 
 /// Maximum candidates listed for an ambiguous name.
 const CANDIDATES_MAX: usize = 10;

@@ -7,7 +7,7 @@ use escapement_formats::json::ValidationError;
 use escapement_task_files::tasks::{TaskNames, placed_calls};
 
 use super::TaskService;
-use crate::caller::Caller;
+use crate::context::caller::Caller;
 
 impl TaskService<'_> {
     /// A call lets everyone who may start this task start the other one, so its author must be allowed to.

@@ -19,12 +19,12 @@ use super::TaskService;
 use super::redaction::{mask_errors, restore};
 use super::short_form::point_into;
 use super::successors::{EarlierTasks, OtherTasks};
-use crate::access::steps::StepUse;
-use crate::access::task_rights::OwnedTask;
-use crate::caller::Caller;
-use crate::dates::PlannedTasks;
-use crate::error::ServiceError;
-use crate::offloading::is_slow_definition;
+use crate::admin::access::steps::StepUse;
+use crate::admin::access::task_rights::OwnedTask;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+use crate::context::offloading::is_slow_definition;
+use crate::runs::dates::PlannedTasks;
 
 /// Why a definition is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use escapement_domain::tasks::state::{LastExecution, Task};
 
 use super::TaskService;
 use super::wait_reasons::{is_waiting, queued, waiting_for};
-use crate::caller::Caller;
+use crate::context::caller::Caller;
 
 /// Open executions and steps inspected per task.
 const INSPECTED_MAX: usize = 32;

@@ -7,7 +7,7 @@ use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::state::Task;
 
 use super::TaskService;
-use crate::caller::Caller;
+use crate::context::caller::Caller;
 
 const NAMED_MAX: usize = 10;
 

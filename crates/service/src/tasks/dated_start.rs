@@ -16,8 +16,8 @@ use escapement_formats::json::ValidationError;
 use escapement_task_files::tasks::ManualStart;
 
 use super::TaskService;
-use crate::caller::{Caller, Consistency};
-use crate::error::ServiceError;
+use crate::context::caller::{Caller, Consistency};
+use crate::context::error::ServiceError;
 
 /// The work of a task for one business date.
 pub(crate) struct DateOfTask {

@@ -3,7 +3,7 @@
 use escapement_domain::base::identifier::{ExecutionId, TenantId};
 
 use super::TaskService;
-use crate::read_models::ExecutionRow;
+use crate::context::read_models::ExecutionRow;
 
 impl TaskService<'_> {
     /// Whether a run is extra, and its task has a schedule or it follows a run for a date.

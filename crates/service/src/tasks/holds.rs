@@ -17,8 +17,8 @@ use utoipa::ToSchema;
 
 use super::TaskService;
 use super::view::TaskView;
-use crate::caller::Caller;
-use crate::error::ServiceError;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
 
 /// What a pause does to the open executions of its task.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]

@@ -17,8 +17,8 @@ use escapement_security::Permission;
 
 use super::TaskService;
 use super::view::{TaskState, TaskView};
-use crate::caller::Caller;
-use crate::error::ServiceError;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
 
 /// Tasks scanned per batch.
 pub(crate) const SCAN_BATCH: usize = 131_072;

@@ -24,11 +24,11 @@ use escapement_formats::json::{Node, ValidationError};
 use escapement_task_files::tasks::ManualStart;
 
 use super::TaskService;
-use crate::caller::{Caller, Consistency};
-use crate::error::ServiceError;
-use crate::ledger::closures::until_unclaimed;
-use crate::offloading::are_slow_values;
-use crate::read_models::ExecutionRow;
+use crate::context::caller::{Caller, Consistency};
+use crate::context::error::ServiceError;
+use crate::context::offloading::are_slow_values;
+use crate::context::read_models::ExecutionRow;
+use crate::tasks::ledger::closures::until_unclaimed;
 
 /// The executions of a manual or bulk start.
 #[derive(Debug)]

@@ -16,6 +16,7 @@ pub(crate) mod dated_start;
 mod extra_runs;
 pub mod holds;
 pub(crate) mod hosts;
+pub mod ledger;
 pub(crate) mod listing;
 pub mod manual_start;
 mod names;
@@ -26,11 +27,14 @@ pub(crate) mod preview;
 pub mod redaction;
 pub(crate) mod references;
 mod relations;
+pub mod schedules;
 pub(crate) mod secret_values;
+pub mod secrets;
 pub(crate) mod service;
 pub mod short_form;
 pub(crate) mod successors;
 pub mod survey;
+pub mod timers;
 pub mod uploads;
 pub(crate) mod versions;
 pub mod view;
@@ -42,7 +46,7 @@ pub use self::checks::Occasion;
 pub use self::relations::{AnonymousHook, relation_errors};
 pub use self::warnings::definition_warnings;
 
-crate::feature::feature_service! {
+crate::context::feature::feature_service! {
     /// Task definitions: creating, changing, listing and applying them.
     TaskService, task_service
 }

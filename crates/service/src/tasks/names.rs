@@ -11,7 +11,7 @@ use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_formats::json::{ValidationError, shown};
 
 use super::TaskService;
-use crate::caller::Caller;
+use crate::context::caller::Caller;
 
 impl TaskService<'_> {
     /// Refuses a name that a hidden task has, unless the task `replaced` has it too. For a monitor, the same holds for its slug.

@@ -19,8 +19,8 @@ use escapement_task_files::tasks::ManualStart;
 use super::TaskService;
 use super::hosts::{described, listed};
 use crate::TaskView;
-use crate::caller::Caller;
-use crate::error::ServiceError;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
 
 /// The hosts that a task selects.
 struct Candidates {

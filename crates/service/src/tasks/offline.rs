@@ -12,7 +12,7 @@ use escapement_security::references;
 
 use super::TaskService;
 use super::redaction::texts_with_secrets;
-use crate::caller::Caller;
+use crate::context::caller::Caller;
 
 /// The open loan of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]

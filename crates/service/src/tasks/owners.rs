@@ -20,9 +20,9 @@ use escapement_security::Permission;
 use super::TaskService;
 use super::references::TaskReferences;
 use super::view::TaskView;
-use crate::access::steps::StepUse;
-use crate::caller::Caller;
-use crate::error::ServiceError;
+use crate::admin::access::steps::StepUse;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
 
 fn refused(details: impl IntoIterator<Item = String>) -> ServiceError {
     let error = |detail| ValidationError { pointer: "/owner".into(), detail };

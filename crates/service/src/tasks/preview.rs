@@ -9,8 +9,8 @@ use escapement_domain::tasks::plan::{Timetable, TimetableError};
 use escapement_security::Permission;
 
 use super::TaskService;
-use crate::caller::Caller;
-use crate::error::ServiceError;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
 
 /// Maximum occurrences searched for the nearest one.
 const SEARCHED_MAX: usize = 10_000;

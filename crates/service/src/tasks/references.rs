@@ -11,8 +11,8 @@ use escapement_domain::workflows::WorkflowRejection::{CallCycle, CallDepth};
 use escapement_formats::json::{ValidationError, escaped};
 use escapement_task_files::tasks::placed_calls;
 
-use crate::error::ServiceError;
-use crate::schedules::calendar_input::no_such_calendar;
+use crate::context::error::ServiceError;
+use crate::tasks::schedules::calendar_input::no_such_calendar;
 
 /// The calendars, pools and other tasks that a task refers to.
 #[derive(Clone, Debug)]

@@ -16,9 +16,9 @@ use escapement_task_files::tasks::{errors_among_others, placed_calls};
 
 use super::TaskService;
 use super::listing::SCAN_BATCH;
-use crate::caller::Caller;
-use crate::dates::PlannedTasks;
-use crate::hooks::input::may_publish;
+use crate::context::caller::Caller;
+use crate::runs::dates::PlannedTasks;
+use crate::runs::hooks::input::may_publish;
 
 /// Returns a task's definition, if it exists.
 type FindTask<'a> = &'a dyn Fn(TaskId) -> Option<Definition>;

@@ -26,10 +26,10 @@ use escapement_formats::json::ValidationError;
 use escapement_security::{Vault, VaultError};
 
 use super::TaskService;
-use crate::caller::{Caller, fingerprint};
-use crate::error::ServiceError;
+use crate::context::caller::{Caller, fingerprint};
+use crate::context::error::ServiceError;
 use crate::secret_source;
-use crate::secrets::service::place;
+use crate::tasks::secrets::service::place;
 
 /// The names of the tenants' keys begin with this. No user can refer to such a name, or choose one.
 pub(crate) const KEY_PREFIX: &str = "parameters:";

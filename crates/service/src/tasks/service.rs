@@ -20,9 +20,9 @@ use super::TaskService;
 use super::references::TaskReferences;
 use super::view::{TaskState, TaskView};
 use super::waiting_jobs::older_version_warning;
-use crate::caller::{Caller, Consistency};
-use crate::error::ServiceError;
-use crate::read_models::ExecutionRow;
+use crate::context::caller::{Caller, Consistency};
+use crate::context::error::ServiceError;
+use crate::context::read_models::ExecutionRow;
 
 impl<'a> TaskService<'a> {
     /// Validates a new task and creates it.
@@ -196,7 +196,7 @@ impl<'a> TaskService<'a> {
         caller: &Caller,
         id: TaskId,
         intent: Intent,
-    ) -> Result<crate::submit::Committed, ServiceError> {
+    ) -> Result<crate::context::submit::Committed, ServiceError> {
         let task = self.require_task(caller, id).await?;
         caller.may_operate_task(&task)?;
         self.execute(caller, intent).await

@@ -8,7 +8,7 @@ use escapement_domain::base::json;
 use escapement_formats::json::{Node, ValidationError};
 use escapement_task_files::tasks::written_pointer;
 
-use crate::error::ServiceError;
+use crate::context::error::ServiceError;
 
 const LONG_FORM: &str = "/action";
 

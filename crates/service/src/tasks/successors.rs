@@ -11,8 +11,8 @@ use escapement_formats::json::{Node, ValidationError};
 use escapement_task_files::tasks::{TaskNames, complete_successor, loses_inherited_zone, zone_of};
 
 use super::TaskService;
-use crate::caller::Caller;
-use crate::dates::PlannedTasks;
+use crate::context::caller::Caller;
+use crate::runs::dates::PlannedTasks;
 
 /// The definitions that a request has planned so far; `None` for a task that is invalid, or whose turn has not come.
 pub(crate) type EarlierTasks = BTreeMap<TaskId, Option<Definition>>;

@@ -18,9 +18,9 @@ use super::TaskService;
 use super::condition::TaskCondition;
 use super::listing::{SCAN_BATCH, TaskFilter};
 use super::view::TaskState;
-use crate::caller::Caller;
-use crate::error::ServiceError;
-use crate::ledger::Health;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+use crate::tasks::ledger::Health;
 
 /// The most tasks that a survey takes from each source: the oldest, the failing, and those with open executions.
 pub const SURVEYED_TASKS_MAX: usize = 10_000;

@@ -19,11 +19,11 @@ use escapement_formats::json::ValidationError;
 use sha2::{Digest as _, Sha256};
 
 use super::TaskService;
-use crate::caller::{Caller, fingerprint};
-use crate::error::ServiceError;
-use crate::limits::reservations::{ReservedSpace, UploadSize};
-use crate::read_models::{ExecutionQuery, ExecutionRow};
-use crate::shards::{FileCopy, StoredFile};
+use crate::admin::shards::{FileCopy, StoredFile};
+use crate::context::caller::{Caller, fingerprint};
+use crate::context::error::ServiceError;
+use crate::context::read_models::{ExecutionQuery, ExecutionRow};
+use crate::workers::limits::reservations::{ReservedSpace, UploadSize};
 
 /// How long after its upload a file can be given to a start.
 const UPLOAD_VALIDITY: Span = Span::hours(12);

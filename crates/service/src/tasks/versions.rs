@@ -15,10 +15,10 @@ use escapement_security::Permission;
 
 use super::TaskService;
 use super::redaction::Concealed;
-use crate::audit::events::first_position;
-use crate::caller::Caller;
-use crate::error::ServiceError;
-use crate::read_models::{ExecutionQuery, Mark, StreamPage};
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+use crate::context::read_models::{ExecutionQuery, Mark, StreamPage};
+use crate::insight::audit::events::first_position;
 
 /// Events read per batch while searching for one that has a version.
 const SCAN_BATCH: usize = 32;

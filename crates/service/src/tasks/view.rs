@@ -14,10 +14,10 @@ use escapement_domain::tasks::state::{LastExecution, PauseTerms, Phase, Task};
 use super::TaskService;
 pub use super::offline::LoanView;
 use super::redaction::conceal;
-use crate::caller::Caller;
+use crate::context::caller::Caller;
 pub use escapement_domain::tasks::state::Phase as TaskState;
 
-use crate::error::ServiceError;
+use crate::context::error::ServiceError;
 
 /// A snapshot of a task.
 #[derive(Clone, Debug)]

@@ -15,7 +15,7 @@ use escapement_domain::tasks::state::{Phase, Task};
 use escapement_domain::workflows::Plan;
 
 use super::hosts::obstacle;
-use crate::caller::Caller;
+use crate::context::caller::Caller;
 
 /// Maximum open executions listed per task.
 const EXECUTIONS_MAX: usize = 100;

@@ -18,9 +18,9 @@ use escapement_formats::json::ValidationError;
 
 use super::TaskService;
 use super::view::TaskView;
-use crate::caller::Caller;
-use crate::error::ServiceError;
-use crate::executions::corrections::misfit;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+use crate::runs::executions::corrections::misfit;
 
 /// Says that `count` jobs keep an older version; `None` if there are none.
 pub(super) fn older_version_warning(count: usize) -> Option<String> {

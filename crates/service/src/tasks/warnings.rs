@@ -10,7 +10,7 @@ use escapement_task_files::tasks::{Lint, Warning, named_warnings};
 use super::TaskService;
 use super::hosts::host_warnings;
 use super::redaction::{plaintext_warnings, texts_with_secrets};
-use crate::caller::Caller;
+use crate::context::caller::Caller;
 
 /// Warnings about missing secrets per task. Each repeats the name of its header or variable, which may be
 /// long.

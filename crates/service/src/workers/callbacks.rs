@@ -25,11 +25,11 @@ use futures::future::BoxFuture;
 
 use super::WorkerService;
 use super::leasing::{LeaseRenewal, ProgressReport};
-use crate::agents::gateway::{Delivered, Delivery};
-use crate::caller::{Caller, Consistency};
-use crate::consistency::CONSISTENCY_TIMEOUT;
-use crate::error::ServiceError;
-use crate::read_models::{AttemptEnding, ExecutionRow};
+use crate::context::caller::{Caller, Consistency};
+use crate::context::consistency::CONSISTENCY_TIMEOUT;
+use crate::context::error::ServiceError;
+use crate::context::read_models::{AttemptEnding, ExecutionRow};
+use crate::workers::agents::gateway::{Delivered, Delivery};
 
 /// The subject of callbacks in the audit log.
 const SUBJECT: &str = "callback";

@@ -20,10 +20,10 @@ use super::WorkerService;
 use super::input::{self, Completion, CompletionReport, Heartbeat, LEASE_DEFAULT};
 use super::leasing::{Job, LeaseRenewal, LeaseRequest};
 use super::output::OutputReport;
-use crate::caller::Caller;
-use crate::error::ServiceError;
-use crate::executions::ending::WAIT_MAX;
-use crate::limits::gate_input;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+use crate::runs::executions::ending::WAIT_MAX;
+use crate::workers::limits::gate_input;
 
 /// Reports in one request.
 const REPORTS_MAX: usize = 1_000;

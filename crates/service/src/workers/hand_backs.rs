@@ -15,9 +15,9 @@ use escapement_formats::json;
 use escapement_security::Permission;
 
 use super::WorkerService;
-use crate::caller::Caller;
-use crate::error::ServiceError;
-use crate::read_models::ExecutionRow;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+use crate::context::read_models::ExecutionRow;
 
 /// The parameters of a job or a run that are not merely defaults. `opened` is its definition, if that is decoded already, and
 /// `current` is its task's, if that has changed since.

@@ -21,8 +21,8 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::leasing;
-use crate::executions::ending::WAIT_MAX;
-use crate::limits::gate_input;
+use crate::runs::executions::ending::WAIT_MAX;
+use crate::workers::limits::gate_input;
 
 /// Default lease duration.
 pub(super) const LEASE_DEFAULT: Span = Span::minutes(1);

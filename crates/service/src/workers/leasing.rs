@@ -27,10 +27,10 @@ use futures::future::try_join_all;
 
 use super::WorkerService;
 use super::hand_backs::explicit_parameters;
-use crate::agents::gateway::{Delivered, Delivery};
-use crate::caller::{Caller, Consistency};
-use crate::error::ServiceError;
-use crate::read_models::{ExecutionRow, HistoryError};
+use crate::context::caller::{Caller, Consistency};
+use crate::context::error::ServiceError;
+use crate::context::read_models::{ExecutionRow, HistoryError};
+use crate::workers::agents::gateway::{Delivered, Delivery};
 
 /// How often a waiting lease request checks that its caller is still authorized, and for jobs that need a particular worker.
 const AUTHORIZATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,15 +1,17 @@
 //! Workers, and the leases and callbacks of external ones.
 
+pub mod agents;
 pub mod callbacks;
 pub mod exchange;
 mod hand_backs;
 pub(crate) mod id_tokens;
 pub mod input;
 pub mod leasing;
+pub mod limits;
 pub mod output;
 pub(crate) mod service;
 
-crate::feature::feature_service! {
+crate::context::feature::feature_service! {
     /// Workers, and the leases and callbacks of external ones.
     WorkerService, worker_service
 }

@@ -17,9 +17,9 @@ use utoipa::ToSchema;
 
 use super::WorkerService;
 use super::input::token;
-use crate::caller::{Caller, Consistency};
-use crate::error::ServiceError;
-use crate::read_models::{AttemptRow, AttemptWorker};
+use crate::context::caller::{Caller, Consistency};
+use crate::context::error::ServiceError;
+use crate::context::read_models::{AttemptRow, AttemptWorker};
 
 /// Lines in one request.
 const LINES_MAX: usize = 1_000;

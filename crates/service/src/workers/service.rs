@@ -11,8 +11,8 @@ use escapement_domain::placement::Condition;
 use escapement_security::Permission;
 
 use super::WorkerService;
-use crate::caller::Caller;
-use crate::error::ServiceError;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
 
 /// Maximum executions listed per worker.
 const HELD_SHOWN_MAX: usize = 1_000;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use escapement_domain::monitoring::incident::ERROR_CHANGED;
-use escapement_service::notifications::Phase;
+use escapement_service::monitoring::notifications::Phase;
 
 use super::listed::is_stopped;
 use super::model::{Model, Problem};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::messages::event::Event;
 use escapement_domain::tasks::state::Phase;
-use escapement_service::notifications::Subject;
+use escapement_service::monitoring::notifications::Subject;
 
 use super::describe;
 use super::model::{Model, key_of};

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_domain::hosts::{is_node_host, node_host};
 use escapement_domain::messages::event::Event;
-use escapement_service::notifications::{Phase, Subject};
+use escapement_service::monitoring::notifications::{Phase, Subject};
 
 pub(crate) use self::coverage::shortfalls;
 use self::model::{Model, Problem, key_of};

@@ -8,7 +8,7 @@ use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::event::Event;
 use escapement_domain::schedule::calendar::{Calendar, Window};
-use escapement_service::notifications::Subject;
+use escapement_service::monitoring::notifications::Subject;
 
 use crate::evidence::Evidence;
 use crate::notifications::{

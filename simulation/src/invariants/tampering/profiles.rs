@@ -5,7 +5,7 @@ use escapement_domain::hosts::AgentEvent;
 use escapement_domain::messages::event::{Event, RequeueCause};
 use escapement_domain::messages::record::Record;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_service::problems::ProblemKind;
+use escapement_service::monitoring::problems::ProblemKind;
 
 use super::edits::{alter, drop_all, duplicate_where, later};
 use super::{Alteration, assert_detected};

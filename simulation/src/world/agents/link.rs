@@ -13,7 +13,7 @@ use escapement_domain::hosts::protocol::{SyncRequest, SyncResponse};
 use escapement_domain::messages::command::{Command, Origin, Request};
 use escapement_domain::messages::record::Hash;
 use escapement_domain::state::ClusterState;
-use escapement_service::agents::LocalCluster;
+use escapement_service::workers::agents::LocalCluster;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};

@@ -12,7 +12,7 @@ use escapement_domain::base::timestamp::Span;
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::hosts::protocol::AttemptId;
 use escapement_domain::messages::event::Event;
-use escapement_service::executions::service::LogQuery;
+use escapement_service::runs::executions::service::LogQuery;
 use futures::FutureExt;
 
 use super::supervisors::chunk_text;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use escapement_actors::ports::Clock;
 use escapement_domain::base::identifier::NodeId;
-use escapement_service::notifications::{Channel, DeliveryFailure, Message, Messenger, Retry};
+use escapement_service::monitoring::notifications::{Channel, DeliveryFailure, Message, Messenger, Retry};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;

@@ -11,7 +11,7 @@ use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
 use escapement_domain::tasks::definition::{Definition, Overlap};
 use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json;
-use escapement_service::notifications::input;
+use escapement_service::monitoring::notifications::input;
 use futures::FutureExt;
 
 use crate::definitions::{Behaviour, CALENDAR, EVENT, call};

@@ -14,7 +14,7 @@ use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Execution;
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::tasks::state::{PauseTerms, Phase};
-use escapement_service::schedules::occurrence_input::BackfillRange;
+use escapement_service::tasks::schedules::occurrence_input::BackfillRange;
 use escapement_service::{Service, ServiceError};
 use futures::FutureExt;
 

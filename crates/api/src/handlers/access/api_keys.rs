@@ -6,7 +6,7 @@ use escapement_formats::json::ValidationError;
 use escapement_responses::List;
 use escapement_responses::access::{ApiKey, NewApiKey};
 use escapement_service::OwnedTasks;
-use escapement_service::access::input::{
+use escapement_service::admin::access::input::{
     KeysToConfirm, WantedApiKey, WantedRotation, api_key, keys_to_confirm, rotation,
 };
 

@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::access::Grant;
-use escapement_service::access::grants::{WantedGrant, wanted_grant};
+use escapement_service::admin::access::grants::{WantedGrant, wanted_grant};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

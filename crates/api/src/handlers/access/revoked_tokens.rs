@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::access::RevokedToken;
-use escapement_service::access::input::{TokenToRevoke, token_to_revoke};
+use escapement_service::admin::access::input::{TokenToRevoke, token_to_revoke};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

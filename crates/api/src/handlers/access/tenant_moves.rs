@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use escapement_responses::tenants::TenantMove;
-use escapement_service::shards::{MoveTarget, move_target};
+use escapement_service::admin::shards::{MoveTarget, move_target};
 
 use crate::problem::Problem;
 use crate::request::{Call, Content};

@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::tenants::{Shard, Tenant, TenantList};
-use escapement_service::shards::Inventory;
+use escapement_service::admin::shards::Inventory;
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

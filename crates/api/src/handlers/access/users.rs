@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::access::DisabledUser;
-use escapement_service::access::input::{UserToDisable, user_to_disable};
+use escapement_service::admin::access::input::{UserToDisable, user_to_disable};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

@@ -9,8 +9,8 @@ use escapement_domain::base::collecting::CollectTree as _;
 use escapement_responses::List;
 use escapement_responses::agents::Agent;
 use escapement_service::Caller;
-use escapement_service::agents::AgentView;
-use escapement_service::agents::input::{WantedAgentLabels, WantedDrain, agent_labels, drain_terms};
+use escapement_service::workers::agents::AgentView;
+use escapement_service::workers::agents::input::{WantedAgentLabels, WantedDrain, agent_labels, drain_terms};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

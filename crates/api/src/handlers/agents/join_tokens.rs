@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use actix_web::http::header::LOCATION;
 use escapement_responses::List;
 use escapement_responses::agents::{JoinToken, NewJoinToken};
-use escapement_service::agents::input::{WantedJoinToken, join_token};
+use escapement_service::workers::agents::input::{WantedJoinToken, join_token};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use escapement_domain::base::timestamp::Span;
 use escapement_responses::List;
 use escapement_responses::alerts::{Alert, AlertTrial};
-use escapement_service::alerts::input::{AlertDefinition, alert_rule};
+use escapement_service::monitoring::alerts::input::{AlertDefinition, alert_rule};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::audit::legal_hold::LegalHold;
-use escapement_service::audit::legal_hold_input::{WantedLegalHold, legal_hold};
+use escapement_service::insight::audit::legal_hold_input::{WantedLegalHold, legal_hold};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

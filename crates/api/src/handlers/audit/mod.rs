@@ -14,10 +14,9 @@ use escapement_domain::state::CLUSTER_TENANT;
 use escapement_responses::List;
 use escapement_responses::audit::event::{Chain, Chains, Checkpoint, Event};
 use escapement_responses::schedules::fires::{AuditedFire, AuditedFires, FireTotals};
-use escapement_service::LargeRead;
-use escapement_service::ServiceError;
-use escapement_service::read_models::EventQuery;
-use escapement_service::schedules::fires::FiresQuery;
+use escapement_service::context::read_models::EventQuery;
+use escapement_service::tasks::schedules::fires::FiresQuery;
+use escapement_service::{LargeRead, ServiceError};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{Paging, ReadConsistency};

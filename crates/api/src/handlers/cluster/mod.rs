@@ -10,8 +10,8 @@ use escapement_responses::cluster::{Cluster, NodeHandover, ReloadedConfiguration
 use escapement_responses::problem::Subcode;
 use escapement_responses::secrets::MasterKeyRotation;
 use escapement_service::ServiceError;
-use escapement_service::cluster::input::{NewNode, Successor, new_node, successor};
-use escapement_service::shards::SweepCursor;
+use escapement_service::admin::cluster::input::{NewNode, Successor, new_node, successor};
+use escapement_service::admin::shards::SweepCursor;
 
 use crate::openapi::parameters::IdempotencyKey;
 use crate::problem::Problem;

@@ -7,7 +7,7 @@ use actix_web::http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONT
 use escapement_responses::List;
 use escapement_responses::artifacts::Artifact;
 use escapement_service::Caller;
-use escapement_service::executions::artifacts::{ArtifactCursor, ArtifactQuery};
+use escapement_service::runs::executions::artifacts::{ArtifactCursor, ArtifactQuery};
 use futures::TryStreamExt as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 

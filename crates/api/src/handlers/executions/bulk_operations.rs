@@ -8,7 +8,7 @@ use escapement_responses::List;
 use escapement_responses::bulk_operations::{BulkOperation, BulkOutcomes};
 use escapement_responses::executions::NotRetried;
 use escapement_service::ServiceError;
-use escapement_service::executions::corrections::RetryCorrection;
+use escapement_service::runs::executions::corrections::RetryCorrection;
 
 use super::dead_letters::not_retried;
 use crate::openapi::parameters::{ExecutionSearch, IdempotencyKey, ReadConsistency};

@@ -6,7 +6,7 @@ use escapement_domain::executions::state::Status;
 use escapement_responses::List;
 use escapement_responses::executions::{DeadLettersRetried, Execution, NotRetried};
 use escapement_service::ServiceError;
-use escapement_service::executions::dead_letters::Retried;
+use escapement_service::runs::executions::dead_letters::Retried;
 
 use super::search::list_name;
 use super::{filter, summarized_responses};

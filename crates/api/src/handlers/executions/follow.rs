@@ -4,8 +4,8 @@ use actix_web::http::header::HeaderMap;
 use actix_web::web::Bytes;
 use actix_web::{Error, HttpResponse};
 use escapement_responses::executions::{LogEnd, LogLine};
-use escapement_service::executions::follow::{OutputFollower, OutputUpdate};
-use escapement_service::read_models::OutputCursor;
+use escapement_service::context::read_models::OutputCursor;
+use escapement_service::runs::executions::follow::{OutputFollower, OutputUpdate};
 use futures::stream;
 
 use super::{decode_log_position, encode_log_position};

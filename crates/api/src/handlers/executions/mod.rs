@@ -22,12 +22,12 @@ use escapement_responses::audit::event::ServerSentEvent;
 use escapement_responses::causes::FailureCause;
 use escapement_responses::delays::DelayExplanation;
 use escapement_responses::executions::{Counts, Execution, LogLine, Status, Worker};
-use escapement_service::executions::corrections::RetryCorrection;
-use escapement_service::executions::ending::WAIT_MAX;
-use escapement_service::executions::overrides::{CalendarOverride, ExecutionRetry};
-use escapement_service::executions::service::LogQuery;
-use escapement_service::limits::gate_input::{ExecutionChange, priority};
-use escapement_service::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow, OutputCursor};
+use escapement_service::context::read_models::{ExecutionPage, ExecutionQuery, ExecutionRow, OutputCursor};
+use escapement_service::runs::executions::corrections::RetryCorrection;
+use escapement_service::runs::executions::ending::WAIT_MAX;
+use escapement_service::runs::executions::overrides::{CalendarOverride, ExecutionRetry};
+use escapement_service::runs::executions::service::LogQuery;
+use escapement_service::workers::limits::gate_input::{ExecutionChange, priority};
 use escapement_service::{Caller, Consistency};
 
 use crate::cursor::Listing;

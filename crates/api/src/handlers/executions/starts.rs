@@ -2,8 +2,8 @@
 
 use actix_web::HttpResponse;
 use escapement_responses::workers::FoundStart;
-use escapement_service::executions::start_lookup::StartSearch;
-use escapement_service::read_models::EventQuery;
+use escapement_service::context::read_models::EventQuery;
+use escapement_service::runs::executions::start_lookup::StartSearch;
 
 use crate::cursor::Listing;
 use crate::problem::Problem;

@@ -6,8 +6,8 @@ use actix_web::{FromRequest as _, HttpRequest, HttpResponse, web};
 use escapement_responses::List;
 use escapement_responses::hooks::{Hook, HookDelivery};
 use escapement_security::webhook::WebhookRequest;
-use escapement_service::hooks::input::{HookDefinition, hook};
-use escapement_service::hooks::{DeliveryError, DeliveryOutcome};
+use escapement_service::runs::hooks::input::{HookDefinition, hook};
+use escapement_service::runs::hooks::{DeliveryError, DeliveryOutcome};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

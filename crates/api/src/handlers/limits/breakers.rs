@@ -5,7 +5,7 @@ use escapement_formats::json::ValidationError;
 use escapement_responses::List;
 use escapement_responses::limits::gate::Breaker;
 use escapement_responses::limits::queue::Queue;
-use escapement_service::limits::gate_input::{BreakerChange, breaker_state, queue, target};
+use escapement_service::workers::limits::gate_input::{BreakerChange, breaker_state, queue, target};
 
 use crate::cursor::Listing;
 use crate::middleware::forwarding::queue_details;

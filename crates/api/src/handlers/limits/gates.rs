@@ -6,8 +6,8 @@ use escapement_formats::json::read;
 use escapement_responses::List;
 use escapement_responses::limits::gate::{Limit, Pool, PoolCapacity};
 use escapement_service::GateKind;
-use escapement_service::limits::gate_input::{LimitCapacity, limit, pool};
-use escapement_service::limits::pools::pool_definition;
+use escapement_service::workers::limits::gate_input::{LimitCapacity, limit, pool};
+use escapement_service::workers::limits::pools::pool_definition;
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

@@ -5,8 +5,8 @@ use escapement_domain::tenants::quota::Quota as Bounds;
 use escapement_responses::List;
 use escapement_responses::limits::memory::MemoryStatus;
 use escapement_responses::limits::quota::Quota;
-use escapement_service::limits::memory::{MemoryConfiguration, memory_settings};
-use escapement_service::limits::quota_input::{QuotaBounds, quota, quota_tenant};
+use escapement_service::workers::limits::memory::{MemoryConfiguration, memory_settings};
+use escapement_service::workers::limits::quota_input::{QuotaBounds, quota, quota_tenant};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use actix_web::web::Payload;
-use escapement_service::monitors::OutputTail;
+use escapement_service::monitoring::monitors::OutputTail;
 use futures::StreamExt as _;
 
 /// The longest wait for a body. The ping is then recorded with the part that has arrived.

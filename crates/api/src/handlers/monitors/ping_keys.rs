@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_responses::monitors::{PingAddress, PingKey};
 use escapement_service::ServiceError;
-use escapement_service::monitors::PING_SECRET_PURPOSE;
+use escapement_service::monitoring::monitors::PING_SECRET_PURPOSE;
 
 use super::HandlerResult;
 use crate::request::{Call, Content};

@@ -9,7 +9,9 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::ACCESS_CONTROL_ALLOW_ORIGIN;
 use actix_web::web::Payload;
 use escapement_domain::base::identifier::TaskId;
-use escapement_service::monitors::{PING_BODY_BYTES_MAX, PingReport, TENANT_KEY_LENGTH, ping_caller};
+use escapement_service::monitoring::monitors::{
+    PING_BODY_BYTES_MAX, PingReport, TENANT_KEY_LENGTH, ping_caller,
+};
 use escapement_service::{ServiceError, Signal};
 
 use super::{HandlerResult, body, ping_keys};

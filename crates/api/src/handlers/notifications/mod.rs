@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::notifications::{Notification, UndeliveredMessage};
-use escapement_service::notifications::input::{
+use escapement_service::monitoring::notifications::input::{
     Acknowledgement, NotificationDefinition, Replay, acknowledgement, notification, replay,
 };
 

@@ -4,7 +4,7 @@ pub(crate) mod statistics;
 
 use actix_web::HttpResponse;
 use escapement_formats::duration;
-use escapement_service::reports::{Report, ReportQuery};
+use escapement_service::insight::reports::{Report, ReportQuery};
 use escapement_task_files::tasks::REPORT_PERIODS;
 
 use crate::openapi::parameters::ReadConsistency;

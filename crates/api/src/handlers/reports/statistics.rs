@@ -5,7 +5,7 @@ use escapement_domain::base::timestamp::Span;
 use escapement_formats::duration;
 use escapement_formats::json::ValidationError;
 use escapement_responses::reports::Statistics;
-use escapement_service::reports::statistics::{EXECUTIONS_MAX, StatisticsQuery};
+use escapement_service::insight::reports::statistics::{EXECUTIONS_MAX, StatisticsQuery};
 
 use crate::openapi::parameters::ReadConsistency;
 use crate::problem::Problem;

@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::holds::CalendarState;
 use escapement_responses::schedules::calendar::Calendar;
-use escapement_service::schedules::calendar_input::{CalendarBody, calendar};
+use escapement_service::tasks::schedules::calendar_input::{CalendarBody, calendar};
 use escapement_service::{CalendarView, Caller};
 
 use crate::cursor::Listing;

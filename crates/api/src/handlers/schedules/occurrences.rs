@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::schedules::occurrence::{Backfill, ChangedOccurrence, OccurrenceOutcome};
-use escapement_service::schedules::occurrence_input::{
+use escapement_service::tasks::schedules::occurrence_input::{
     BackfillRange, OccurrenceChange, backfill_range, occurrence_change,
 };
 

@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::access::Secret;
-use escapement_service::access::input::{SecretValue, secret_change};
+use escapement_service::admin::access::input::{SecretValue, secret_change};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::access::OwnedTask;
 use escapement_responses::tasks::task::Task;
-use escapement_service::access::input::{WantedOwner, wanted_owner};
+use escapement_service::admin::access::input::{WantedOwner, wanted_owner};
 
 use super::{HandlerResult, task_response};
 use crate::cursor::Listing;

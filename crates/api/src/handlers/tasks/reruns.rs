@@ -6,7 +6,7 @@ use escapement_domain::dependencies::by_date::RERUN_TASKS_MAX;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_formats::json::{Field, ValidationErrors, read, request_body};
 use escapement_responses::ledger::rerun::Rerun;
-use escapement_service::dates::RerunRequest;
+use escapement_service::runs::dates::RerunRequest;
 use utoipa::ToSchema;
 
 use crate::openapi::parameters::{IdempotencyKey, TaskInPath};

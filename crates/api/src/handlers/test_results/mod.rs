@@ -6,7 +6,7 @@ use escapement_domain::executions::cause::Cause;
 use escapement_responses::test_results::{FlakyTests, TestCase, TestHistory, TestResults, TestStatus};
 use escapement_responses::test_trend::{TestGroup, TestSummary, TestTrend};
 use escapement_service::Caller;
-use escapement_service::test_results::{CaseGroup, CaseStatus, EXECUTIONS_DEFAULT, EXECUTIONS_MAX};
+use escapement_service::runs::test_results::{CaseGroup, CaseStatus, EXECUTIONS_DEFAULT, EXECUTIONS_MAX};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{ExecutionInPath, Paging, ReadConsistency, TaskInPath};

@@ -5,8 +5,8 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::timers::TimerId;
 use escapement_responses::List;
 use escapement_responses::timers::{Timer, TimersSet};
-use escapement_service::timers::TimerCounts;
-use escapement_service::timers::input::{BulkTimer, TimerSetting};
+use escapement_service::tasks::timers::TimerCounts;
+use escapement_service::tasks::timers::input::{BulkTimer, TimerSetting};
 
 use crate::cursor::Listing;
 use crate::handlers::tasks::by_name::task_of;

@@ -9,7 +9,7 @@ use escapement_executor::LeaseToken;
 use escapement_formats::json::{self, ValidationError, shown};
 use escapement_responses::executions::Execution;
 use escapement_security::TokenError;
-use escapement_service::agents::gateway::Delivery;
+use escapement_service::workers::agents::gateway::Delivery;
 use escapement_service::workers::input;
 use futures::channel::mpsc;
 use futures::{SinkExt as _, StreamExt as _};

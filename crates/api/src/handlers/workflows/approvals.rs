@@ -5,7 +5,7 @@ use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_responses::List;
 use escapement_responses::holds::TaskHold;
 use escapement_responses::workflows::approval::{Approval, ApprovalDecision};
-use escapement_service::workflows::approval_input::{WantedDecision, decision};
+use escapement_service::runs::workflows::approval_input::{WantedDecision, decision};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

@@ -2,7 +2,8 @@
 
 use actix_web::HttpResponse;
 use escapement_responses::workflows::publication::Published;
-use escapement_service::workflows::publication_input::{self, Publication};
+use escapement_service::runs::workflows::publication_input;
+use escapement_service::runs::workflows::publication_input::Publication;
 
 use crate::problem::Problem;
 use crate::request::{Call, Content};

@@ -10,11 +10,11 @@ use escapement_responses::executions::Status;
 use escapement_responses::workflows::run::Run;
 use escapement_responses::workflows::steps::{MatrixItem, items_of};
 use escapement_service::Caller;
-use escapement_service::executions::corrections::RetryCorrection;
-use escapement_service::workflows::host_grid::HostGrid;
-use escapement_service::workflows::step_retries::RunRetryBody;
-use escapement_service::workflows::step_skips::StepSkipBody;
-use escapement_service::workflows::steps::{WholeRun, WorkflowStep};
+use escapement_service::runs::executions::corrections::RetryCorrection;
+use escapement_service::runs::workflows::host_grid::HostGrid;
+use escapement_service::runs::workflows::step_retries::RunRetryBody;
+use escapement_service::runs::workflows::step_skips::StepSkipBody;
+use escapement_service::runs::workflows::steps::{WholeRun, WorkflowStep};
 
 use crate::cursor::Listing;
 use crate::handlers::executions::read_retry;

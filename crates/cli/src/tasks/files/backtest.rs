@@ -20,9 +20,9 @@ use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Programs;
 use escapement_domain::tasks::change::{Saved, Subject};
 use escapement_formats::{duration, json};
-use escapement_service::limits::gate_input;
-use escapement_service::limits::pools::pool_definition;
-use escapement_service::schedules::calendar_input::calendar;
+use escapement_service::tasks::schedules::calendar_input::calendar;
+use escapement_service::workers::limits::gate_input;
+use escapement_service::workers::limits::pools::pool_definition;
 use escapement_task_files::tasks::{RequestedState, TaskNames, definition_json, validate_without_cluster};
 
 use super::check::assumed_id;

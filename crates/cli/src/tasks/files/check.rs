@@ -22,7 +22,7 @@ use escapement_domain::schedule::{DisplayedInstant, LocalClock};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_formats::json;
-use escapement_service::schedules::describe_definition;
+use escapement_service::tasks::schedules::describe_definition;
 use escapement_service::tasks::{AnonymousHook, definition_warnings, relation_errors};
 use escapement_task_files::tasks::{
     Lint, TaskNames, Warning, compile_without_cluster, date_errors, no_occurrence_error, predecessor_names,

@@ -5,7 +5,7 @@
 
 use escapement_domain::base::timestamp::Span;
 use escapement_security::secrets_named;
-use escapement_service::notifications::{Channel, Escalation, Routing};
+use escapement_service::monitoring::notifications::{Channel, Escalation, Routing};
 use serde_json::{Value, json};
 
 const MASK: &str = "***";

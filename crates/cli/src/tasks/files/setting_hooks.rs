@@ -1,6 +1,6 @@
 //! Compares a hook in a definition file with the stored one, whose secret the node does not return.
 
-use escapement_service::hooks::input::{MASK, referenced_secret};
+use escapement_service::runs::hooks::input::{MASK, referenced_secret};
 use serde_json::{Value, json};
 
 use super::apply_settings::{FieldChange, SettingChange};

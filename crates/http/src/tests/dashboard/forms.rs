@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix_web::http::Method;
 use escapement_domain::messages::command::Programs;
 use escapement_security::Role::{Admin, Viewer};
-use escapement_service::notifications::DeliveryFailure;
+use escapement_service::monitoring::notifications::DeliveryFailure;
 use serde_json::json;
 
 use super::{follow, get_page, submit};

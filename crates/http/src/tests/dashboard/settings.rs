@@ -2,7 +2,7 @@
 
 use actix_web::http::Method;
 use escapement_security::Role;
-use escapement_service::notifications::DeliveryFailure;
+use escapement_service::monitoring::notifications::DeliveryFailure;
 use serde_json::{Value, json};
 
 use super::{get_page, submit};

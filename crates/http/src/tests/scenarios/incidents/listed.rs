@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use escapement_domain::hosts::AgentRequest;
 use escapement_domain::monitoring::notification::NotificationRequest;
-use escapement_service::notifications::Message;
+use escapement_service::monitoring::notifications::Message;
 
 use super::*;
 use crate::tests::host_runs::join;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use escapement_domain::dependencies::by_date::DateRequest;
-use escapement_service::test_results::TestResultService;
+use escapement_service::runs::test_results::TestResultService;
 
 use super::super::*;
 use super::exceptions::Fact;

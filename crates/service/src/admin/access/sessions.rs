@@ -1,0 +1,47 @@
+//! Signing out of the dashboard.
+
+use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::{OLDEST, Since};
+use escapement_domain::messages::command::Request;
+use escapement_domain::tenants::security::SecurityRequest;
+use escapement_domain::tenants::session::{EndedSession, SessionId};
+use escapement_security::{Principal, TokenError};
+
+use super::AccessService;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+
+impl<'a> AccessService<'a> {
+    /// Whether every node reads session cookies. A new cluster has the oldest format until it adopts the current one.
+    #[must_use]
+    pub fn supports_sessions(self) -> bool {
+        self.deps
+            .machine
+            .read(|replica| replica.format() == OLDEST || Capability::SignOuts.is_in(replica.format()))
+    }
+
+    /// Ends one of the caller's sessions. Each node rejects its cookie once it has applied that.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn sign_out(self, caller: &Caller, session: EndedSession) -> Result<(), ServiceError> {
+        self.require(Capability::SignOuts, "signing out").await?;
+        let request = SecurityRequest::SignOut { session, since: Since };
+        self.execute_with_key(caller, None, Intent::Shared(Request::Security(request))).await.map(drop)
+    }
+
+    /// Checks that a session has not been ended.
+    ///
+    /// # Errors
+    /// [`TokenError::SignedOut`].
+    pub fn check_not_signed_out(self, user: &Principal, session: SessionId) -> Result<(), TokenError> {
+        let is_signed_out = self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(&user.tenant);
+            tenant.is_some_and(|tenant| replica.security().is_signed_out(tenant, &user.subject, session))
+        });
+        if is_signed_out { Err(TokenError::SignedOut) } else { Ok(()) }
+    }
+}

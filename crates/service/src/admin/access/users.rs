@@ -1,0 +1,128 @@
+//! Users, people or programs, that a tenant's administrators have disabled.
+//!
+//! A user is any subject that a token names. There is no user list, so a subject can be disabled before it
+//! has ever been seen.
+
+use std::sync::Arc;
+
+use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::tenants::rules::security::DisabledUser;
+use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityRequest};
+use escapement_formats::json::ValidationError;
+use escapement_security::{Permission, Principal, TokenError};
+
+use super::AccessService;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+
+/// A disabled user, whose tasks do not run and whose tokens are rejected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DisabledUserView {
+    /// Their `sub`.
+    pub subject: Arc<str>,
+    /// When they were disabled.
+    pub disabled_at: Timestamp,
+    /// Who disabled them.
+    pub disabled_by: Arc<str>,
+}
+
+impl<'a> AccessService<'a> {
+    /// Disables a user in the caller's tenant, and withdraws their API keys except for `kept_keys`.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn disable_user(
+        self,
+        caller: &Caller,
+        subject: &str,
+        kept_keys: Vec<Arc<str>>,
+    ) -> Result<(), ServiceError> {
+        caller.may(Permission::ManageTokens)?;
+        let invalid = |pointer: &str, detail: String| ServiceError::Invalid {
+            faults: vec![ValidationError { pointer: pointer.into(), detail }],
+        };
+        if subject == caller.principal.subject {
+            return Err(invalid("/subject", "you cannot disable yourself: ask another administrator".into()));
+        }
+        self.require(Capability::DisabledUsers, "disabled users").await?;
+        if !kept_keys.is_empty() {
+            self.require(Capability::KeySuspensions, "suspended API keys").await?;
+        }
+
+        let subject: Arc<str> = subject.into();
+        if let Some(own) = caller.principal.subject.strip_prefix(API_KEY_SUBJECT)
+            && kept_keys.iter().all(|kept| **kept != *own)
+            && self.would_suspend(caller.tenant(), &subject, own)
+        {
+            let detail = format!(
+                "this would suspend the API key `{own}`, which you are using: keep it, or use a token"
+            );
+            return Err(invalid("/keep_keys", detail));
+        }
+
+        let request = SecurityRequest::DisableUser { subject, since: Since, kept_keys };
+        self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
+    }
+
+    fn would_suspend(self, tenant: &str, subject: &Arc<str>, key: &str) -> bool {
+        self.deps.machine.read(|replica| {
+            let is_known = |tenant| replica.security().keys_known_to(tenant, subject).contains(key);
+            Capability::KeySuspensions.is_in(replica.format())
+                && replica.tenant_number(tenant).is_some_and(is_known)
+        })
+    }
+
+    /// Enables a user in the caller's tenant, and the API keys that were suspended with them.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn enable_user(self, caller: &Caller, subject: &str) -> Result<(), ServiceError> {
+        caller.may(Permission::ManageTokens)?;
+        self.require(Capability::DisabledUsers, "disabled users").await?;
+        let request = SecurityRequest::EnableUser { subject: subject.into(), since: Since };
+        self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
+    }
+
+    /// Lists disabled users.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn disabled_users(self, caller: &Caller) -> Result<Vec<DisabledUserView>, ServiceError> {
+        caller.may(Permission::ManageTokens)?;
+        self.await_readable(caller.consistency).await?;
+        Ok(self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(caller.tenant());
+            let users = tenant.into_iter().flat_map(|tenant| replica.security().disabled_users_of(tenant));
+            let view = |(subject, user): (&Arc<str>, &DisabledUser)| DisabledUserView {
+                subject: subject.clone(),
+                disabled_at: user.disabled_at,
+                disabled_by: user.disabled_by.clone(),
+            };
+            users.map(view).collect()
+        }))
+    }
+
+    /// Checks that a verified token is still accepted; `id` is its `jti`.
+    ///
+    /// # Errors
+    /// [`TokenError`] if it was revoked or its subject is disabled.
+    pub fn check_not_revoked(self, principal: &Principal, id: Option<&str>) -> Result<(), TokenError> {
+        self.deps.machine.read(|replica| {
+            let Some(tenant) = replica.tenant_number(&principal.tenant) else { return Ok(()) };
+            let security = replica.security();
+            if id.is_some_and(|id| security.is_revoked(tenant, id)) {
+                return Err(TokenError::Revoked);
+            }
+            let is_disabled = security.is_disabled(tenant, &principal.subject.as_str().into());
+            if is_disabled { Err(TokenError::Disabled) } else { Ok(()) }
+        })
+    }
+}

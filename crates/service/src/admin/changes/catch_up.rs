@@ -1,0 +1,94 @@
+//! Starts the occurrences that a change has suppressed.
+//!
+//! The state machine rejects a catch-up if another has started since its occurrences were found. They are then searched again.
+
+use std::sync::Arc;
+
+use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::messages::command::{Idempotency, Request};
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::starts::{BackfillValues, StartRequest, StartSource};
+use escapement_domain::tasks::change::Subject;
+use escapement_domain::tasks::definition::Overlap;
+
+use super::suppressed::Findings;
+use super::undo::refusal;
+use super::{ChangeService, LoggedChange, SuppressedOccurrences, Undone};
+use crate::context::caller::{Caller, fingerprint};
+use crate::context::error::ServiceError;
+
+/// The searches of one request, while other requests start backfills of the same tasks.
+const SEARCHES_MAX: usize = 8;
+
+impl<'a> ChangeService<'a> {
+    /// Starts a catch-up of each task. A task that refuses it does not stop the others.
+    #[boxed('a)]
+    pub(super) async fn catch_up(
+        self,
+        caller: &Caller,
+        tenant: TenantId,
+        change: &Arc<LoggedChange>,
+        mut subjects: Vec<Subject>,
+        undone: &mut Undone,
+    ) -> Result<(), ServiceError> {
+        for _ in 0..SEARCHES_MAX {
+            let Findings { suppressed, mut notes, has_unknown, as_of } =
+                self.suppressed_by(caller, tenant, change, &subjects, true).await?;
+            notes.retain(|note| !undone.notes.contains(note));
+            undone.notes.extend(notes);
+            undone.is_backfill_incomplete |= has_unknown;
+
+            subjects.clear();
+            for mut occurrences in suppressed {
+                match self.start_catch_up(caller, change.id, &occurrences, as_of).await {
+                    Ok(()) => occurrences.is_backfilled = true,
+                    Err(ServiceError::Rejected(Rejection::Overtaken { .. } | Rejection::KeyReused)) => {
+                        subjects.push(Subject::Task(occurrences.task));
+                        continue;
+                    }
+                    Err(error @ (ServiceError::Rejected(_) | ServiceError::Unprepared { .. })) => {
+                        undone.notes.push(format!("task `{}` is not backfilled: {error}", occurrences.name));
+                        undone.is_backfill_incomplete = true;
+                    }
+                    Err(error) => return Err(error),
+                }
+                undone.suppressed.push(occurrences);
+            }
+            if subjects.is_empty() {
+                return Ok(());
+            }
+            self.barrier().await?;
+        }
+        Err(ServiceError::Busy)
+    }
+
+    async fn start_catch_up(
+        self,
+        caller: &Caller,
+        change: u64,
+        occurrences: &SuppressedOccurrences,
+        as_of: Option<u64>,
+    ) -> Result<(), ServiceError> {
+        let task = occurrences.task;
+        let instants = occurrences.instants.clone();
+        let mut caller = Caller { idempotency: None, ..caller.clone() };
+        let request = if let Some(as_of) = as_of {
+            StartRequest::CatchUp { task, instants, concurrency: 1, as_of, values: BackfillValues::default() }
+                .into()
+        } else if self.task_service().require_task(&caller, task).await?.rules.overlap == Overlap::Allow {
+            // Requests that have read the same backfills have one key and different digests, so only the first is accepted.
+            let key = format!("\n\nundo {change} {task} {}", occurrences.fence).into();
+            let digest = fingerprint("", &[&self.entropy().bits().to_string()]);
+            caller.idempotency = Some(Idempotency { key, digest });
+            Request::Backfill { task, instants, concurrency: 1 }
+        } else {
+            return Err(refusal(
+                "before format 24 a backfill ignores `overlap`; finish the upgrade, or use `escapement task backfill`".into(),
+            ));
+        };
+        caller.may_start(StartSource::CatchUp, &self.task_service().require_task(&caller, task).await?)?;
+        self.execute(&caller, Intent::OfTask(task, request)).await.map(drop)
+    }
+}

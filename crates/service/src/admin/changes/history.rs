@@ -1,0 +1,384 @@
+//! Reads changes from the event log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+
+use escapement_boxed::boxed;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::event::{Event, PlacementEvent};
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::alert::AlertEvent;
+use escapement_domain::monitoring::notification::NotificationEvent;
+use escapement_domain::starts::hook::HookEvent;
+use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};
+use escapement_domain::tenants::security::SecurityEvent;
+use escapement_security::Permission;
+
+use super::ChangeService;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+use crate::context::offloading::LargeRead;
+use crate::context::read_models::{EventQuery, Mark};
+
+/// The changes that one request examines, including those that its caller may not see.
+const EXAMINED_MAX: usize = 1_000;
+/// The events of one change that are read.
+const EVENTS_MAX: usize = 100_000;
+const PAGE_EVENTS: u64 = 128;
+
+/// One change.
+#[derive(Clone, Debug)]
+pub struct LoggedChange {
+    /// The sequence of its first event.
+    pub id: u64,
+    /// When it began.
+    pub at: Timestamp,
+    /// Who made it.
+    pub by: Arc<str>,
+    /// The change that it has undone.
+    pub undoes: Option<u64>,
+    /// What it has changed, settings first.
+    pub parts: Vec<ChangePart>,
+}
+
+/// What a change did to one task or setting.
+#[derive(Clone, Debug)]
+pub struct ChangePart {
+    /// The task or setting.
+    pub subject: Subject,
+    /// `created`, `changed`, `deleted`, `restored`, `paused` or `resumed`.
+    pub action: &'static str,
+    pub(super) before: Option<Saved>,
+    pub(super) after: Option<Saved>,
+    /// False for a secret, and for a change from before format 23.
+    pub(super) is_before_known: bool,
+    /// Set if it has paused or resumed the task.
+    pub(super) pause: Option<bool>,
+    /// The sequence of its last event.
+    pub(super) last: u64,
+}
+
+/// A page of changes, newest first.
+#[derive(Clone, Debug, Default)]
+pub struct ChangePage {
+    /// The changes.
+    pub items: Vec<LoggedChange>,
+    /// The sequence before which the next page begins.
+    pub next: Option<u64>,
+}
+
+/// How the correlation id of an undo begins. It labels the change, so the API accepts no such id from a client.
+pub const UNDO_PREFIX: &str = "change-undo-";
+
+fn creates(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::TaskCreated { .. }
+            | Event::CalendarPut { version: 1, .. }
+            | Event::Exemption { .. }
+            | Event::Placement(PlacementEvent::GatePut { version: 1, .. })
+            | Event::Notification(NotificationEvent::Put { version: 1, .. })
+            | Event::Alert(AlertEvent::Put { version: 1, .. })
+            | Event::Hook(HookEvent::Put { has_new_url: true, .. }, _)
+            | Event::Security(
+                SecurityEvent::AccessGranted { .. } | SecurityEvent::SecretPut { version: 1, .. }
+            )
+    )
+}
+
+impl ChangePart {
+    pub(super) fn only_pauses(&self) -> bool {
+        matches!(self.action, "paused" | "resumed")
+    }
+
+    fn begin(subject: Subject, event: &Event) -> Self {
+        let (action, before) = match event {
+            Event::Change(event, _) if let ChangeEvent::Replaced(_, before) = &**event => {
+                ("changed", Some(before.clone()))
+            }
+            Event::TaskPaused { .. } => ("paused", None),
+            Event::TaskResumed { .. } => ("resumed", None),
+            event => (if creates(event) { "created" } else { "changed" }, None),
+        };
+        let is_before_known =
+            (before.is_some() || action != "changed") && !matches!(subject, Subject::Secret(_));
+        Self { subject, action, before, after: None, is_before_known, pause: None, last: 0 }
+    }
+
+    fn read(&mut self, record: &Record) {
+        self.last = record.header.sequence;
+        match &record.event {
+            Event::TaskPaused { .. } => self.pause = Some(true),
+            Event::TaskResumed { .. } => self.pause = Some(false),
+            Event::Change(event, _) if matches!(**event, ChangeEvent::Restored(..)) => {
+                self.action = "restored"
+            }
+            Event::Security(SecurityEvent::SecretPut { .. }) => {}
+            Event::PoolMembers { members, .. } => {
+                self.after = self.after.take().map(|pool| pool.with_members(members));
+            }
+            event if let Some((_, mut after)) = Subject::set_by(event) => {
+                if let Some(Saved::Pool(_, members, _)) = &self.before {
+                    after = after.map(|pool| pool.with_members(members));
+                }
+                self.action = if after.is_none() { "deleted" } else { self.action };
+                self.after = after;
+            }
+            _ => {}
+        }
+    }
+}
+
+impl LoggedChange {
+    pub(super) fn part(&self, subject: &Subject) -> Option<&ChangePart> {
+        self.parts.binary_search_by(|part| part.subject.cmp(subject)).ok().map(|at| &self.parts[at])
+    }
+
+    fn of(records: &[Record]) -> Option<Self> {
+        let mut parts = BTreeMap::new();
+        for (subject, record) in
+            records.iter().filter_map(|record| Some((Subject::changed_by(record)?, record)))
+        {
+            parts
+                .entry(subject)
+                .or_insert_with_key(|subject| ChangePart::begin(subject.clone(), &record.event))
+                .read(record);
+        }
+        let first = records.first()?;
+        let by = match &first.event {
+            Event::TaskCreated { owner, .. } if first.header.actor.is_empty() => owner,
+            _ => &first.header.actor,
+        };
+        let undone =
+            first.header.correlation_id.strip_prefix(UNDO_PREFIX).and_then(|rest| rest.split('-').next());
+        let (id, at, undoes) =
+            (first.header.sequence, first.header.at, undone.and_then(|id| id.parse().ok()));
+        Some(Self { id, at, by: by.clone(), undoes, parts: parts.into_values().collect() })
+    }
+
+    fn hide_from(&mut self, caller: &Caller) {
+        self.parts.retain(|part| match part.subject {
+            Subject::Grant(_) => caller.may(Permission::ManageTokens).is_ok(),
+            Subject::Secret(_) => caller.may(Permission::ManageSecrets).is_ok(),
+            _ => true,
+        });
+    }
+}
+
+impl<'a> ChangeService<'a> {
+    /// Lists changes before a sequence. With a subject, only those of it, and without their other parts.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn changes(
+        self,
+        caller: &Caller,
+        of: Option<Subject>,
+        before: Option<u64>,
+        limit: usize,
+    ) -> Result<ChangePage, ServiceError> {
+        caller.may(Permission::Read)?;
+        self.await_history(caller.consistency).await?;
+        let (Some(tenant), own) = (self.tenant_number(caller.tenant()), caller.clone()) else {
+            return Ok(ChangePage::default());
+        };
+        self.offload(caller.tenant(), move |it| {
+            it.change_service().list(&own, tenant, of.as_ref(), before, limit)
+        })
+        .await
+    }
+
+    fn list(
+        self,
+        caller: &Caller,
+        tenant: TenantId,
+        of: Option<&Subject>,
+        before: Option<u64>,
+        limit: usize,
+    ) -> Result<ChangePage, ServiceError> {
+        let (mut page, mut seen, mut examined) = (ChangePage::default(), BTreeSet::new(), 0);
+        let mark = of.map_or(Mark::Change, |subject| Mark::ChangeOf(subject.clone()));
+        self.each_marked(tenant, &mark, 0..before.unwrap_or(u64::MAX), true, &mut |record| {
+            let sequence = record.header.sequence;
+            if seen.contains(&sequence) {
+                return Ok(ControlFlow::Continue(()));
+            }
+            if page.items.len() == limit || examined == EXAMINED_MAX {
+                page.next = Some(sequence + 1);
+                return Ok(ControlFlow::Break(()));
+            }
+            examined += 1;
+            let records = self.records_of_change(&record)?;
+            seen.extend(records.iter().map(|record| record.header.sequence));
+            if let Some(mut change) = LoggedChange::of(&records) {
+                change.parts.retain(|part| of.is_none_or(|subject| *subject == part.subject));
+                // A change is listed at its last event, which may be on an earlier page.
+                let is_listed = change.parts.iter().any(|part| part.last > sequence);
+                change.hide_from(caller);
+                page.items.extend((!is_listed && !change.parts.is_empty()).then_some(change));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(page)
+    }
+
+    /// Returns a change, with the parts that the caller may see.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn change(self, caller: &Caller, id: u64) -> Result<Option<LoggedChange>, ServiceError> {
+        let mut change = self.whole_change(caller, id).await?;
+        change.iter_mut().for_each(|change| change.hide_from(caller));
+        Ok(change.filter(|change| !change.parts.is_empty()))
+    }
+
+    #[boxed('a)]
+    pub(super) async fn whole_change(
+        self,
+        caller: &Caller,
+        id: u64,
+    ) -> Result<Option<LoggedChange>, ServiceError> {
+        caller.may(Permission::Read)?;
+        self.await_history(caller.consistency).await?;
+        let Some(tenant) =
+            self.tenant_number(caller.tenant()).filter(|tenant| id > self.deleted_through(*tenant))
+        else {
+            return Ok(None);
+        };
+        let _turn = self.take_turn(caller, LargeRead::History).await;
+        let read = move |service: &crate::Service| {
+            let first = service.event_at(tenant, id)?.filter(|record| Subject::changed_by(record).is_some());
+            let records =
+                first.map(|first| service.change_service().records_of_change(&first)).transpose()?;
+            Ok(records.and_then(|records| LoggedChange::of(&records)).filter(|change| change.id == id))
+        };
+        self.offload(caller.tenant(), read).await
+    }
+
+    /// The events of the change that has this one.
+    fn records_of_change(self, record: &Record) -> Result<Vec<Record>, ServiceError> {
+        let (header, mut records) = (&record.header, Vec::new());
+        if let Some(group) = Mark::of_group(record) {
+            self.each_marked(header.tenant, &group, 0..u64::MAX, false, &mut |record| {
+                records.push(record);
+                Ok(if records.len() < EVENTS_MAX {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                })
+            })?;
+            return Ok(records);
+        }
+        // The scheduler's own events can lie between those of a command.
+        let entry = |record: &Record| {
+            record.header.origin.as_ref().map_or(record.header.log_index, |it| it.log_index)
+        };
+        let is_near = |other: &Record| {
+            entry(other) == entry(record) && other.header.command.is_none_or(|it| Some(it) == header.command)
+        };
+        let page = |after: u64, count: u64| self.events_in(header.tenant, after..after + count);
+        let mut first = header.sequence;
+        while first > 1 {
+            let limit = PAGE_EVENTS.min(first - 1);
+            let earlier = page(first - 1 - limit, limit)?;
+            let near = earlier.iter().rev().take_while(|it| is_near(it));
+            let count = near.count() as u64;
+            first -= count;
+            if count < limit {
+                break;
+            }
+        }
+        let mut after = first - 1;
+        loop {
+            let near: Vec<_> = page(after, PAGE_EVENTS)?.into_iter().take_while(is_near).collect();
+            let count = near.len() as u64;
+            after += count;
+            let is_part =
+                |it: &Record| it.header.command == header.command && Subject::changed_by(it).is_some();
+            records.extend(near.into_iter().filter(is_part));
+            if count < PAGE_EVENTS {
+                return Ok(records);
+            }
+        }
+    }
+
+    /// The retained events after the start of a range, up to its end. Reading them singly would decode a block for each.
+    fn events_in(
+        self,
+        tenant: TenantId,
+        Range { start, end }: Range<u64>,
+    ) -> Result<Vec<Record>, ServiceError> {
+        let (mut records, mut next) = (Vec::new(), Some(start));
+        // A page can end early, for its size.
+        while let Some(after) = next.filter(|after| *after < end) {
+            let limit = usize::try_from(end - after).unwrap_or(usize::MAX);
+            let page =
+                self.deps.read_models.events(tenant, &EventQuery { after, limit, from: None, to: None })?;
+            records.extend(page.records.into_iter().filter(|record| record.header.sequence <= end));
+            next = page.next;
+        }
+        Ok(records)
+    }
+
+    /// The sequence up to which the events are those of a deleted tenant with the same name.
+    fn deleted_through(self, tenant: TenantId) -> u64 {
+        self.deps.machine.read(|replica| replica.deletions().get(&tenant).map_or(0, |it| it.sequence))
+    }
+
+    /// Visits the records with a mark in a range of sequences.
+    pub(crate) fn each_marked(
+        self,
+        tenant: TenantId,
+        mark: &Mark,
+        range: Range<u64>,
+        is_newest_first: bool,
+        visit: &mut dyn FnMut(Record) -> Result<ControlFlow<()>, ServiceError>,
+    ) -> Result<(), ServiceError> {
+        let mut rest = Some(range.start.max(self.deleted_through(tenant) + 1)..range.end);
+        while let Some(range) = rest {
+            let page = self.deps.read_models.marked(tenant, mark, range, is_newest_first)?;
+            for record in page.records {
+                if visit(record)?.is_break() {
+                    return Ok(());
+                }
+            }
+            rest = page.rest;
+        }
+        Ok(())
+    }
+
+    /// The record of the hold that a task was under just before a sequence.
+    pub(super) fn hold_before(
+        self,
+        tenant: TenantId,
+        task: TaskId,
+        before: u64,
+    ) -> Result<Option<Record>, ServiceError> {
+        let mut found = None;
+        self.each_marked(tenant, &Mark::Hold(Subject::Task(task)), 0..before, true, &mut |record| {
+            found = Some(record).filter(|record| record.event.start_event().is_some());
+            Ok(ControlFlow::Break(()))
+        })?;
+        Ok(found)
+    }
+
+    /// The latest event of a change of a subject that passes a test, before a sequence.
+    pub(crate) fn latest_change_of(
+        self,
+        tenant: TenantId,
+        subject: Subject,
+        before: u64,
+        test: fn(&Event) -> bool,
+    ) -> Result<Option<Record>, ServiceError> {
+        let mut found = None;
+        self.each_marked(tenant, &Mark::ChangeOf(subject), 0..before, true, &mut |record| {
+            found = Some(record).filter(|record| test(&record.event));
+            Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        Ok(found)
+    }
+}

@@ -1,0 +1,13 @@
+//! Cluster membership, configuration and backups.
+
+pub mod backup;
+pub mod configuration;
+pub mod group;
+pub mod input;
+pub(crate) mod removal;
+pub mod service;
+
+crate::context::feature::feature_service! {
+    /// Cluster membership, configuration and backups.
+    ClusterService, cluster_service
+}

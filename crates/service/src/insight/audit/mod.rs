@@ -1,0 +1,15 @@
+//! The audit log: events, hash chains and legal holds.
+
+pub(crate) mod activities;
+pub(crate) mod event_feed;
+pub(crate) mod event_tail;
+pub(crate) mod events;
+pub mod legal_hold_input;
+pub(crate) mod legal_holds;
+pub mod service;
+pub mod task_names;
+
+crate::context::feature::feature_service! {
+    /// The audit log: events, hash chains and legal holds.
+    AuditService, audit_service
+}

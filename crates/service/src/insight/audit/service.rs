@@ -1,0 +1,235 @@
+//! Serves a running node's event log for external verification or replay: the head of each hash chain, and
+//! the blocks.
+//!
+//! Blocks are returned as stored, without decoding, so that the client verifies the disk instead of trusting
+//! this node. Invariant: the heads are those of the replicated state at one log index, and everything up to
+//! that index is on this node's disk.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use escapement_audit::KnownChain;
+use escapement_audit::backtest::SchedulingState;
+use escapement_audit::merkle::Tree;
+use escapement_boxed::boxed;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::{ChainHead, Hash};
+use escapement_domain::state::CLUSTER_TENANT;
+use escapement_domain::tenants::shard::original_of;
+use escapement_security::Permission;
+
+use super::AuditService;
+use crate::context::caller::Caller;
+use crate::context::consistency::CONSISTENCY_TIMEOUT;
+use crate::context::error::ServiceError;
+use crate::context::read_models::{HistoryError, StoredBlock, unreadable};
+use crate::tasks::schedules::fires::Source;
+
+/// Maximum bytes of blocks per response.
+const BLOCK_BYTES_PER_RESPONSE: usize = 4 * 1024 * 1024;
+
+/// The heads of the hash chains that the caller may see.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HashChainHeads {
+    /// The log index of the heads.
+    pub log_index: u64,
+    /// Whether all tenants are included.
+    pub whole: bool,
+    /// The hash chains.
+    pub chains: Vec<KnownChain>,
+    /// The hash of the whole state at that log index, if requested.
+    pub state_hash: Option<Hash>,
+    /// The log index up to which events may have been pruned.
+    pub let_go_through: u64,
+}
+
+/// Hash chain heads and roots, to be signed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HashChainRoots {
+    /// The name of the cluster.
+    pub cluster: Arc<str>,
+    /// The time, by this node's clock.
+    pub at: Timestamp,
+    /// The log index of the heads.
+    pub log_index: u64,
+    /// The hash chains, each with the Merkle root of its records.
+    pub chains: Vec<(KnownChain, Hash)>,
+}
+
+impl<'a> AuditService<'a> {
+    /// Returns the head of the named tenant's hash chain. Without a tenant, a cluster-admin gets all heads
+    /// and others get their own tenant's. With `state`, also returns the hash of the whole state, which
+    /// requires a cluster-admin and is slow with many tasks.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn audit_chains(
+        self,
+        caller: &Caller,
+        tenant: Option<&str>,
+        state: bool,
+    ) -> Result<HashChainHeads, ServiceError> {
+        let all = caller.may(Permission::AuditAllTenants);
+        let whole = tenant.is_none() && all.is_ok();
+        let only = if whole { None } else { Some(may_audit(caller, tenant)?) };
+        let may_read_copies = all.is_ok();
+        if state {
+            all?;
+        }
+        self.await_readable(caller.consistency).await?;
+        let (log_index, frozen) = self.deps.machine.freeze();
+        // The event log learns from the records where an arriving hash chain begins.
+        self.await_stored(log_index).await?;
+        // The name of a tenant that has moved away selects the history that it left behind.
+        let selects_copies =
+            may_read_copies && frozen.tenants().iter().all(|known| Some(&*known.name) != only);
+        let is_selected = |name: &str| {
+            only.is_none_or(|only| only == name || (selects_copies && original_of(name) == Some(only)))
+        };
+        let chains: Vec<KnownChain> = (0..)
+            .map(TenantId)
+            .zip(frozen.tenants())
+            .filter(|(_, known)| is_selected(&known.name) && known.head.sequence > 0)
+            .map(|(tenant, known)| KnownChain {
+                tenant,
+                name: known.name.clone(),
+                begin: self.deps.read_models.begin(tenant),
+                head: known.head,
+            })
+            .collect();
+        if chains.is_empty() && tenant.is_some() {
+            return Err(ServiceError::NoSuchTenant);
+        }
+        let let_go_through = self.deps.read_models.hold().base().map_or(0, |base| base.header().log_index);
+        Ok(HashChainHeads {
+            log_index,
+            whole,
+            chains,
+            state_hash: state.then(|| frozen.state_hash()),
+            let_go_through,
+        })
+    }
+
+    /// Like [`AuditService::audit_chains`], but with a Merkle root over each hash chain's records. This reads and
+    /// verifies every record.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn audit_roots(
+        self,
+        caller: &Caller,
+        tenant: Option<&str>,
+    ) -> Result<HashChainRoots, ServiceError> {
+        // Prevents pruning while the records are read.
+        let _hold = self.deps.read_models.hold();
+        let HashChainHeads { log_index, chains, .. } = self.audit_chains(caller, tenant, false).await?;
+        let mut rooted = Vec::with_capacity(chains.len());
+        for chain in chains {
+            let mut tree = Tree::default();
+            let mut last = chain.begin;
+            if last != chain.head {
+                self.schedule_service()
+                    .read(chain.tenant, Source::Tenant, chain.begin.sequence, |record| {
+                        tree.push(record.hash);
+                        last = ChainHead { sequence: record.header.sequence, hash: record.hash };
+                        let is_end = last.sequence >= chain.head.sequence;
+                        Ok(if is_end { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+                    })
+                    .await?;
+            }
+            if last != chain.head {
+                let name = &chain.name;
+                return Err(ServiceError::internal(format!(
+                    "the head of the hash chain of {name} does not match the replicated state"
+                )));
+            }
+            rooted.push((chain, tree.finish().0));
+        }
+        Ok(HashChainRoots { cluster: self.deps.name.clone(), at: self.now(), log_index, chains: rooted })
+    }
+
+    /// Returns a batch of a tenant's blocks as stored on this node, starting at or after record `from`.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn audit_blocks(
+        self,
+        caller: &Caller,
+        tenant: Option<&str>,
+        from: u64,
+    ) -> Result<Vec<StoredBlock>, ServiceError> {
+        let name = may_audit(caller, tenant)?;
+        let index = self.await_readable(caller.consistency).await?;
+        self.await_stored(index).await?;
+        let number = self.tenant_number(name).ok_or(ServiceError::NoSuchTenant)?;
+        Ok(self.deps.read_models.blocks(number, from, BLOCK_BYTES_PER_RESPONSE)?)
+    }
+
+    /// Returns the state from which a backtest of the time since `from` starts.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn scheduling_state(
+        self,
+        caller: &Caller,
+        from: Timestamp,
+    ) -> Result<SchedulingState, ServiceError> {
+        let name = may_audit(caller, None)?;
+        self.await_history(caller.consistency).await?;
+        let (tenant, now) = (self.tenant_number(name).ok_or(ServiceError::NoSuchTenant)?, self.now());
+        let (state, deleted) = self.deps.machine.read(|replica| {
+            (
+                SchedulingState::of(replica, tenant, now),
+                replica.deletions().get(&tenant).map_or(0, |it| it.sequence),
+            )
+        });
+        let reason = format!("a backtest takes at most {} tasks", SchedulingState::TASKS_MAX);
+        let mut state = state.ok_or(ServiceError::Unprepared { reason })?;
+        let pruned = self.deps.read_models.begin(tenant).sequence;
+        state.start = self.deps.read_models.before(tenant, from)?.max(pruned).max(deleted).min(state.head);
+        state.is_pruned = pruned > 0 && state.start == pruned;
+        Ok(state)
+    }
+
+    /// Returns one piece, counted from 0, of the compaction snapshot. Returns `None` after the last piece, or
+    /// if nothing was pruned.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn audit_base(self, caller: &Caller, piece: u64) -> Result<Option<Vec<u8>>, ServiceError> {
+        caller.may(Permission::AuditAllTenants)?;
+        self.await_history(caller.consistency).await?;
+        let hold = self.deps.read_models.hold();
+        let piece = hold.base().map_or(Ok(None), |base| base.piece(piece));
+        Ok(piece.map_err(|error| unreadable(&error))?)
+    }
+
+    /// Waits until everything up to `index` is on this node's disk.
+    async fn await_stored(self, index: u64) -> Result<(), ServiceError> {
+        if !self.deps.read_models.complete() {
+            return Err(HistoryError::Incomplete.into());
+        }
+        self.await_folded(index).await?;
+        match tokio::time::timeout(CONSISTENCY_TIMEOUT, self.deps.read_models.synced(index)).await {
+            Ok(synced) => Ok(synced?),
+            Err(_) => Err(ServiceError::Behind),
+        }
+    }
+}
+
+/// Returns the tenant whose events the caller requests, if the caller may audit it.
+pub(crate) fn may_audit<'c>(caller: &'c Caller, tenant: Option<&'c str>) -> Result<&'c str, ServiceError> {
+    let name = tenant.unwrap_or_else(|| caller.tenant());
+    if name != caller.tenant() || name == CLUSTER_TENANT {
+        caller.may(Permission::AuditAllTenants)?;
+    } else if caller.may(Permission::AuditAllTenants).is_err() {
+        caller.may(Permission::Audit)?;
+    }
+    Ok(name)
+}

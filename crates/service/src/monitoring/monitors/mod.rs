@@ -1,0 +1,20 @@
+//! Monitors: jobs that run elsewhere and report by pings.
+
+mod keys;
+mod overview;
+pub(crate) mod pings;
+mod queued_pings;
+mod tail;
+mod views;
+
+pub(crate) use self::keys::signed_task;
+pub use self::keys::{PING_SECRET_PURPOSE, PingTarget, TENANT_KEY_LENGTH, TaskPingKeys};
+pub use self::overview::{MonitorOverview, MonitorQuery, OVERVIEW_MONITORS_MAX};
+pub use self::pings::{PING_BODY_BYTES_MAX, PingReport, ping_caller};
+pub use self::tail::OutputTail;
+pub use self::views::MonitorView;
+
+crate::context::feature::feature_service! {
+    /// Monitors: jobs that run elsewhere and report by pings.
+    MonitorService, monitor_service
+}

@@ -1,0 +1,116 @@
+//! Reads the state of monitors.
+
+use std::sync::Arc;
+
+use escapement_boxed::boxed;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::monitoring::monitor::{Monitor, MonitorState, grace_of};
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::coming::Fires;
+use escapement_domain::tasks::state::Task;
+use escapement_security::Permission;
+
+use super::MonitorService;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+
+/// A monitor as a client sees it.
+#[derive(Clone, Debug)]
+pub struct MonitorView {
+    /// Its task.
+    pub task: TaskId,
+    /// The task's name.
+    pub name: String,
+    /// Its state.
+    pub monitor: Arc<Monitor>,
+    /// When the next ping is due, or when the overdue one was.
+    pub expected_at: Option<Timestamp>,
+}
+
+impl MonitorView {
+    pub(super) fn of(
+        caller: &Caller,
+        replica: &ClusterState,
+        task: &Task,
+        monitor: &Arc<Monitor>,
+    ) -> Result<Self, ServiceError> {
+        let expected_at = match monitor.expectation {
+            Some(ping) => Some(ping.at),
+            None if monitor.settings.period.is_some() => None,
+            None => Fires::of(task, replica.calendars().named_by(task))?.next(),
+        };
+        let name = caller.name_by_id(replica, task.tenant, task.id);
+        Ok(Self { task: task.id, name, monitor: monitor.clone(), expected_at })
+    }
+}
+
+impl<'a> MonitorService<'a> {
+    /// Whether a task of the caller's tenant is a monitor, in this node's state.
+    #[must_use]
+    pub fn is_monitor(self, caller: &Caller, id: TaskId) -> bool {
+        self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(caller.tenant());
+            tenant.is_some_and(|tenant| replica.monitors().get(tenant, id).is_some())
+        })
+    }
+
+    /// Explains why a task has no monitor, and what to do about it.
+    #[must_use]
+    pub fn why_not_a_monitor(self, caller: &Caller, id: TaskId) -> String {
+        let task = self.task_service().find_task(caller.tenant(), id);
+        if task.is_some_and(|task| grace_of(&task.rules).is_some()) {
+            return format!(
+                "this task becomes a monitor when the cluster has adopted storage format {}",
+                Capability::Monitors.since()
+            );
+        }
+        "this task is not a monitor; create one with `escapement task create NAME --monitor --every 1h`"
+            .into()
+    }
+
+    /// Returns the monitor of a task; `None` if the task is not a monitor.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn monitor(self, caller: &Caller, id: TaskId) -> Result<Option<MonitorView>, ServiceError> {
+        caller.may_on_some_tasks(Permission::Read)?;
+        self.await_readable(caller.consistency).await?;
+        let task = self.task_service().require_task(caller, id).await?;
+        self.deps.machine.read(|replica| {
+            let monitor = replica.monitors().get(task.tenant, id);
+            monitor.map(|monitor| MonitorView::of(caller, replica, &task, monitor)).transpose()
+        })
+    }
+
+    /// Lists up to `limit` monitors in the order of their tasks' ids, optionally only those in one state.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn monitors(
+        self,
+        caller: &Caller,
+        state: Option<MonitorState>,
+        from: TaskId,
+        limit: usize,
+    ) -> Result<Vec<MonitorView>, ServiceError> {
+        caller.may_on_some_tasks(Permission::Read)?;
+        self.require(Capability::Monitors, "monitor states").await?;
+        self.await_readable(caller.consistency).await?;
+        self.deps.machine.read(|replica| {
+            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };
+            let monitors = replica.monitors().of(tenant, from);
+            let matching = monitors.filter(|(_, monitor)| state.is_none_or(|state| monitor.state == state));
+            let visible = matching
+                .filter_map(|(id, monitor)| Some((replica.task(tenant, id)?, monitor)))
+                .filter(|(task, _)| caller.reaches(task));
+            visible
+                .take(limit)
+                .map(|(task, monitor)| MonitorView::of(caller, replica, task, monitor))
+                .collect()
+        })
+    }
+}

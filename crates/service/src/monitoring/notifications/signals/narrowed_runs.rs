@@ -1,0 +1,171 @@
+//! Decides whether the success of a run on some of its task's hosts, or with few of its test cases, ends an incident.
+//!
+//! An incident names no hosts, so they come from the task's history.
+
+use std::collections::BTreeSet;
+
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::executions::state::Status;
+use escapement_domain::messages::record::Record;
+use escapement_domain::monitoring::incident::{Incident, IncidentKind, Signal, Subject};
+use escapement_domain::starts::counting::RunKind;
+
+use super::Translator;
+use crate::context::read_models::{ExecutionQuery, ExecutionRow};
+use crate::monitoring::notifications::observation::TEST_RESULTS_TIMEOUT;
+use crate::runs::executions::causes::lacked_host;
+
+/// The failed runs, and the successful ones, that are compared.
+const RUNS_MAX: usize = 100;
+/// The latest successes whose steps are read, to find the hosts that they have skipped.
+const SKIPPING_RUNS_MAX: usize = 10;
+
+fn host_of(row: &ExecutionRow) -> Option<&str> {
+    row.options().rollout_host.as_deref().or(row.host())
+}
+
+impl Translator<'_> {
+    /// Whether a success leaves a part of the problem.
+    pub(super) async fn remains_after(&self, subject: &Subject, success: &Record) -> bool {
+        let Some(id) = success.event.execution() else { return false };
+        let Ok(run) = self.service.execution_service().execution(self.caller, id).await else { return false };
+        self.is_partial(subject, &run, success.header.at).await
+    }
+
+    /// Whether the latest success that counts has left a part of an incident's problem. The list does not know such parts.
+    pub(super) async fn has_partial_success(&self, subject: &Subject, open: &Incident) -> bool {
+        let query = ExecutionQuery { task: subject.task, ..ExecutionQuery::newest(RUNS_MAX) };
+        let executions = self.service.execution_service();
+        let Ok(successes) = executions.executions_by_status(self.caller, &query, &[Status::Succeeded]).await
+        else {
+            return true;
+        };
+
+        let counted = successes.items.iter().filter(|run| !self.service.task_service().ignores_run(run));
+        match counted.max_by_key(|run| run.finished_at) {
+            Some(run) if run.finished_at >= Some(open.detail.at) => {
+                self.is_partial(subject, run, self.service.now()).await
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether a successful run is extra, was narrowed, has skipped hosts, or has too few test cases.
+    async fn is_partial(&self, subject: &Subject, run: &ExecutionRow, now: Timestamp) -> bool {
+        if !self.may_end(subject, run, now).await {
+            return true;
+        }
+        if !matches!(subject.kind, IncidentKind::Failure | IncidentKind::Missed) {
+            return false;
+        }
+
+        let tests = self.service.test_result_service();
+        if subject.kind == IncidentKind::Failure
+            && tests.may_have_results(self.caller, run)
+            && tests.news(self.caller, run, TEST_RESULTS_TIMEOUT).await.is_some_and(|it| it.is_inconclusive)
+        {
+            return true;
+        }
+        // Among extra runs, a success on one host says nothing about the failure of another.
+        if run.options().hosts.is_some() && run.role().kind != RunKind::Declared {
+            return subject.kind == IncidentKind::Missed
+                || self.have_all_recovered(subject, now).await != Some(true);
+        }
+
+        // In doubt the incident ends, because a large fleet may never be complete.
+        subject.kind == IncidentKind::Failure
+            && self.skipped_hosts(run).await.is_some_and(|hosts| !hosts.is_empty())
+            && self.have_all_recovered(subject, now).await == Some(false)
+    }
+
+    /// The hosts that were unavailable for a run.
+    async fn skipped_hosts(&self, run: &ExecutionRow) -> Option<BTreeSet<String>> {
+        let mut hosts = BTreeSet::new();
+        if run.workflow.is_some() {
+            for row in self.service.workflow_service().read_step_rows(run.tenant, run.id).await.ok()? {
+                hosts.extend(host_of(&row).filter(|_| lacked_host(&row)).map(str::to_owned));
+            }
+        }
+        Some(hosts)
+    }
+
+    /// Since when an incident has been open, and its latest execution.
+    pub(super) fn latest_problem(&self, subject: &Subject) -> Option<(Timestamp, Option<ExecutionId>)> {
+        // The tracker does not have the signals of this batch yet.
+        let mut open = self.tracker.incidents().get(subject).map(|open| (open.since, open.detail.execution));
+        for (_, signal) in &self.signals {
+            match signal {
+                Signal::Problem { subject: of, detail, .. } if of == subject => {
+                    open = Some((open.map_or(detail.at, |(since, _)| since), detail.execution));
+                }
+                Signal::Clear { subject: of, .. } if of == subject => open = None,
+                _ => {}
+            }
+        }
+        open
+    }
+
+    /// Whether every host that failed during the incident has succeeded since. `None` if the history cannot tell.
+    async fn have_all_recovered(&self, subject: &Subject, now: Timestamp) -> Option<bool> {
+        let (since, latest) = self.latest_problem(subject)?;
+
+        // A run that is pruned or being retried is not listed as a failure.
+        let executions = self.service.execution_service();
+        let latest = executions.execution(self.caller, latest?).await.ok()?.status;
+        if !latest.is_failure() && latest != Status::Succeeded {
+            return None;
+        }
+        let query = ExecutionQuery { task: subject.task, ..ExecutionQuery::newest(RUNS_MAX) };
+        let failed = [Status::Failed, Status::TimedOut, Status::Lost];
+        let failures = executions.executions_by_status(self.caller, &query, &failed).await.ok()?;
+        let successes =
+            executions.executions_by_status(self.caller, &query, &[Status::Succeeded]).await.ok()?;
+        if failures.next.is_some() && failures.items.last()?.finished_at? >= since {
+            return None;
+        }
+
+        let has_ended_since =
+            |row: &ExecutionRow, from| row.finished_at.is_some_and(|at| from <= at && at <= now);
+        let mut skipped = Vec::new();
+        for run in successes.items.iter().take(SKIPPING_RUNS_MAX) {
+            skipped.push(if has_ended_since(run, since) { self.skipped_hosts(run).await } else { None });
+        }
+
+        for run in &failures.items {
+            if !has_ended_since(run, since) {
+                continue;
+            }
+            let failed_at = run.finished_at?;
+            let has_recovered = |host: &str| {
+                successes.items.iter().enumerate().any(|(position, later)| {
+                    let skipped = skipped.get(position).and_then(Option::as_ref);
+                    let is_selected = later
+                        .options()
+                        .hosts
+                        .as_ref()
+                        .map_or(skipped.is_some(), |hosts| hosts.contains(host));
+                    has_ended_since(later, failed_at)
+                        && is_selected
+                        && skipped.is_none_or(|it| !it.contains(host))
+                })
+            };
+            if run.options().hosts.as_ref().is_some_and(|hosts| hosts.iter().all(|host| has_recovered(host)))
+            {
+                continue;
+            }
+
+            let mut rows = self.service.workflow_service().read_step_rows(run.tenant, run.id).await.ok()?;
+            rows.retain(|row| row.status.is_failure());
+            if rows.is_empty() {
+                rows.push(run.clone());
+            }
+            for row in &rows {
+                if !has_recovered(host_of(row)?) {
+                    return Some(false);
+                }
+            }
+        }
+        Some(true)
+    }
+}

@@ -1,0 +1,8 @@
+//! Runs of tasks: starts, executions, workflows, dependencies by date, hooks and test results.
+
+pub mod dates;
+pub mod executions;
+pub mod hooks;
+pub mod starts;
+pub mod test_results;
+pub mod workflows;

@@ -1,0 +1,211 @@
+//! The [ledger](escapement_domain::monitoring::ledger) as a caller may see it, and resolving its occurrences.
+
+pub(crate) mod closures;
+mod health;
+mod resolving;
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use escapement_boxed::boxed;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::monitoring::ledger::{Counts, Day, Entry, Reader, TaskDays, Verdict};
+use escapement_formats::json::ValidationError;
+use escapement_security::Permission;
+
+pub use self::health::Health;
+pub(crate) use self::health::UNHEALTHY_TASKS_MAX;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+use crate::context::feature::feature_service;
+
+/// The dates of one query.
+pub const DAYS_MAX: i32 = 1_100;
+/// The tasks that one query looks at.
+pub const TASKS_MAX: usize = 100_000;
+/// The listed occurrences of one query.
+pub const ENTRIES_MAX: usize = 2_000_000;
+/// Tasks that are read between two yields.
+const TASKS_PER_TURN: usize = 16;
+/// How far ahead ends are estimated, and for how many occurrences.
+const TONIGHT: Span = Span::hours(24);
+const ESTIMATES_PER_TASK_MAX: usize = 2;
+const ESTIMATES_MAX: usize = 500;
+
+feature_service! {
+    /// The verdicts of due occurrences.
+    LedgerService, ledger_service
+}
+
+/// Selects occurrences.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LedgerQuery {
+    /// Their dates.
+    pub days: RangeInclusive<Day>,
+    /// Only those of the task with this id, or of the tasks with this name, deleted ones included.
+    pub task: Option<String>,
+    /// Only those of tasks with this label, as `name` or `name=value`.
+    pub label: Option<String>,
+}
+
+impl LedgerQuery {
+    /// Whether it selects a task.
+    #[must_use]
+    pub fn selects(&self, task: TaskId, name: &str, labels: &[Arc<str>]) -> bool {
+        let has_label = |wanted: &String| {
+            labels.iter().any(|label| {
+                **label == **wanted || label.split_once('=').is_some_and(|(name, _)| name == wanted)
+            })
+        };
+        self.task.as_ref().is_none_or(|wanted| wanted == name || wanted.parse().ok() == Some(task))
+            && self.label.as_ref().is_none_or(has_label)
+    }
+}
+
+/// The occurrences that a query selects.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LedgerView {
+    /// When they were read.
+    pub as_of: Timestamp,
+    /// The tasks that have any, by name.
+    pub tasks: Vec<TaskDays>,
+    /// When pending occurrences of tonight are expected to have succeeded, by task and scheduled time.
+    pub expected_ends: BTreeMap<(TaskId, Timestamp), Timestamp>,
+}
+
+impl LedgerView {
+    /// The occurrences of all tasks.
+    #[must_use]
+    pub fn totals(&self) -> Counts {
+        let mut totals = Counts::default();
+        self.tasks.iter().for_each(|task| totals.merge(&task.totals()));
+        totals
+    }
+}
+
+fn invalid(pointer: &str, detail: String) -> ServiceError {
+    ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail }] }
+}
+
+impl<'a> LedgerService<'a> {
+    /// The occurrences of the tasks that the caller may read.
+    ///
+    /// # Errors
+    /// [`ServiceError::Invalid`] if the query selects too much, [`ServiceError::NoTaskNamed`], or another [`ServiceError`].
+    #[boxed('a)]
+    pub async fn ledger(self, caller: &Caller, query: &LedgerQuery) -> Result<LedgerView, ServiceError> {
+        caller.may_on_some_tasks(Permission::Read)?;
+        if !(0..DAYS_MAX).contains(&(query.days.end().0 - query.days.start().0)) {
+            return Err(invalid(
+                "/to",
+                format!("must not be before `from`, and the range can have up to {DAYS_MAX} days"),
+            ));
+        }
+        self.await_history(caller.consistency).await?;
+
+        let mut view = LedgerView { as_of: self.now(), ..LedgerView::default() };
+        let mut is_known = false;
+        let mut listed = 0;
+        for (tenant, batch) in self.candidates(caller, query)? {
+            self.deps.read_models.read_ledger(tenant, view.as_of, &mut |reader| {
+                for task in batch.iter().copied() {
+                    is_known |=
+                        query.task.as_deref().is_some_and(|name| reader.name(task).as_deref() == Some(name));
+                    let found = reader
+                        .days(task, query.days.clone(), &|name, labels| query.selects(task, name, labels));
+                    listed += found.as_ref().map_or(0, |found| found.entries.len());
+                    view.tasks.extend(found);
+                }
+            })?;
+            if listed > ENTRIES_MAX {
+                return Err(invalid(
+                    "/from",
+                    format!("more than {ENTRIES_MAX} occurrences match: choose fewer days or tasks"),
+                ));
+            }
+            tokio::task::yield_now().await;
+        }
+
+        // A misspelled name must not pass for a task without problems.
+        if let Some(name) = query.task.as_deref().filter(|_| !is_known && view.tasks.is_empty()) {
+            let exists =
+                name.parse().is_ok_and(|id| self.access_service().visible_name(caller, id).is_some());
+            if !exists {
+                return Err(ServiceError::NoTaskNamed { name: name.into() });
+            }
+        }
+        for task in view.tasks.iter_mut().filter(|task| task.name.is_empty()) {
+            task.name = self
+                .access_service()
+                .visible_name(caller, task.task)
+                .unwrap_or_else(|| task.task.to_string())
+                .into();
+        }
+        view.tasks.sort_by_cached_key(|task| (task.name.to_lowercase(), task.task));
+        view.expected_ends = self.expected_ends(caller, &view);
+        Ok(view)
+    }
+
+    /// Estimates the first pending occurrences of each task that are due within a day.
+    fn expected_ends(self, caller: &Caller, view: &LedgerView) -> BTreeMap<(TaskId, Timestamp), Timestamp> {
+        let is_tonight =
+            |entry: &&Entry| entry.verdict() == Verdict::Pending && entry.at.since(view.as_of) < TONIGHT;
+        let pending = view.tasks.iter().flat_map(|days| {
+            days.entries
+                .iter()
+                .filter(is_tonight)
+                .take(ESTIMATES_PER_TASK_MAX)
+                .map(|entry| (days.task, entry))
+        });
+        let estimate = |(id, entry): (TaskId, &Entry)| {
+            let end = self.deps.machine.read(|replica| {
+                let task = replica.task(replica.tenant_number(caller.tenant())?, id)?;
+                replica.expected_end(task, entry.day, entry.at, view.as_of)
+            });
+            Some(((id, entry.at), end?))
+        };
+        pending.filter_map(estimate).take(ESTIMATES_MAX).collect_tree()
+    }
+
+    /// The tasks that the caller may read and the query may select, in batches.
+    fn candidates(
+        self,
+        caller: &Caller,
+        query: &LedgerQuery,
+    ) -> Result<Vec<(TenantId, Vec<TaskId>)>, ServiceError> {
+        let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };
+        let mut tasks = match query.task.as_ref().and_then(|task| task.parse().ok()) {
+            Some(task) => vec![task],
+            None => Vec::from_iter(self.deps.read_models.ledger_tasks(tenant, None, TASKS_MAX + 1)?),
+        };
+        if tasks.len() > TASKS_MAX {
+            let detail =
+                format!("the tenant has more than {TASKS_MAX} scheduled tasks: choose one by its id");
+            return Err(invalid("/task", detail));
+        }
+
+        tasks.retain(|task| self.access_service().reaches_task(caller, *task));
+        Ok(tasks.chunks(TASKS_PER_TURN).map(|batch| (tenant, batch.to_vec())).collect())
+    }
+
+    /// Reads the ledger of a tenant as this node has it now, without any check of rights. `None` for an unknown tenant.
+    pub(crate) fn read<T>(
+        self,
+        tenant: &str,
+        read: impl Fn(Reader<'_>) -> T,
+    ) -> Result<Option<T>, ServiceError> {
+        let Some(tenant) = self.tenant_number(tenant) else { return Ok(None) };
+        let mut found = None;
+        self.deps.read_models.read_ledger(tenant, self.now(), &mut |reader| found = Some(read(reader)))?;
+        Ok(found)
+    }
+
+    /// Explains a verdict, without naming tasks that are hidden from the caller.
+    #[must_use]
+    pub fn reason(self, caller: &Caller, entry: &Entry) -> Option<String> {
+        entry.reason(&|task| self.access_service().visible_name(caller, task))
+    }
+}

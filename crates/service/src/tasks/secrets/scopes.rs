@@ -1,0 +1,201 @@
+//! Enforces the scopes of secrets, when a task is saved and again when an attempt decrypts a secret.
+//!
+//! A scope is matched against the author of the task, never against the task's own labels, which any editor
+//! can set.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use escapement_actors::local_replica::LocalReplica;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tasks::action::Action;
+use escapement_domain::tasks::definition::{Author, Definition};
+use escapement_domain::tenants::security::SecretScope;
+use escapement_executor::SecretGuard;
+use escapement_formats::json::ValidationError;
+use escapement_security::{Permission, secrets_named};
+
+use super::SecretService;
+use crate::admin::access::owner_grant::granted_labels;
+use crate::context::caller::Caller;
+use crate::tasks::authorship::{key_of, label_limit};
+use crate::tasks::redaction::texts_with_secrets;
+
+/// Maximum errors listed for one request, since a body can name thousands of secrets.
+const REFUSALS_MAX: usize = 20;
+
+/// Decides whether an attempt on this node may decrypt a secret.
+#[must_use]
+pub fn secret_guard(machine: Arc<LocalReplica>) -> SecretGuard {
+    Arc::new(move |order, name| {
+        let stored = machine.read(|replica| {
+            Some(replica.for_attempts_of(&order.tenant).execution(order.execution)?.definition.clone())
+        });
+        let stored = stored.ok_or("the execution has ended")?;
+        let author = stored.open_definition().map_err(|error| error.to_string())?.author;
+        machine.read(|replica| {
+            check_stored(
+                replica.for_attempts_of(&order.tenant),
+                &order.tenant,
+                &order.owner,
+                author.as_deref(),
+                name,
+            )
+        })
+    })
+}
+
+/// Checks that a stored task may use a secret now.
+fn check_stored(
+    replica: &ClusterState,
+    tenant: &str,
+    owner: &str,
+    author: Option<&Author>,
+    name: &str,
+) -> Result<(), String> {
+    let scope = scope_of(replica, tenant, name);
+    match author {
+        // A label key's task from before format 15 keeps the secrets that have no scope.
+        None if scope.is_empty() => Ok(()),
+        Some(author) if *author.subject != *owner => {
+            let tenant = replica.tenant_number(tenant);
+            let is_disabled =
+                tenant.is_some_and(|tenant| replica.security().is_disabled(tenant, &author.subject));
+            if is_disabled && !scope.is_empty() {
+                return Err(format!("`{}`, who last saved the task, is disabled or revoked", author.subject));
+            }
+            check(&scope, author, name)
+        }
+        None | Some(_) => check(&scope, &current_owner(replica, tenant, owner, author), name),
+    }
+}
+
+fn check(scope: &SecretScope, user: &Author, name: &str) -> Result<(), String> {
+    if scope.includes(&user.subject, &user.labels) {
+        return Ok(());
+    }
+    let subject = &user.subject;
+    let remedy = match scope.is_empty() {
+        true => {
+            "a grant or an API key with a label limit needs a scope that includes it, along with the secret's other users"
+        }
+        false => "an admin can replace the scope",
+    };
+    Err(format!(
+        "`{subject}` is not in the scope of the secret `{name}`: {remedy} (`escapement secret scope`)"
+    ))
+}
+
+/// A secret that does not exist has no scope, so a label key cannot find out which ones do.
+fn scope_of(replica: &ClusterState, tenant: &str, name: &str) -> SecretScope {
+    let secret = replica.tenant_number(tenant).and_then(|tenant| replica.security().secret(tenant, name));
+    secret.map(|secret| secret.scope.clone()).unwrap_or_default()
+}
+
+/// A task's owner, with the labels of its grant and the current label limit of its API key.
+fn current_owner(replica: &ClusterState, tenant: &str, owner: &str, author: Option<&Author>) -> Author {
+    let mut labels = key_of(replica, tenant, owner).map(|key| key.limits.labels.clone()).unwrap_or_default();
+    for label in granted_labels(replica, tenant, owner, author) {
+        if !labels.contains(&label) {
+            labels.push(label);
+        }
+    }
+    Author { subject: owner.into(), labels, permissions: Vec::new() }
+}
+
+/// Whether the caller could change any scope.
+fn manages_secrets(caller: &Caller) -> bool {
+    caller.principal.limits.is_none() && caller.may(Permission::ManageSecrets).is_ok()
+}
+
+impl Caller {
+    fn as_secret_user(&self) -> Author {
+        Author {
+            subject: self.principal.subject.as_str().into(),
+            labels: label_limit(&self.principal).to_vec(),
+            permissions: Vec::new(),
+        }
+    }
+}
+
+impl SecretService<'_> {
+    /// The subject that must be in scope when the caller saves a task of this owner. An administrator of
+    /// secrets saves on the owner's behalf, and so can edit a team's task without being listed.
+    pub(crate) fn secret_user(self, caller: &Caller, owner: &str, previous: Option<&Author>) -> Author {
+        if caller.principal.subject != owner && manages_secrets(caller) {
+            return self
+                .deps
+                .machine
+                .read(|replica| current_owner(replica, caller.tenant(), owner, previous));
+        }
+        caller.as_secret_user()
+    }
+
+    /// A validation error for each secret in an action that `user` may not use.
+    pub(crate) fn secrets_out_of_scope(
+        self,
+        tenant: &str,
+        user: &Author,
+        action: &Action,
+        pointer: &str,
+    ) -> Vec<ValidationError> {
+        let texts = texts_with_secrets(action);
+        let places = texts.iter().map(|(place, text)| (format!("{pointer}{place}"), text.as_str()));
+        self.refusals(tenant, user, places)
+    }
+
+    /// The same for the channels of a notification, which send secrets to a URL just as a task does.
+    pub(crate) fn channel_secrets_out_of_scope(
+        self,
+        caller: &Caller,
+        channels: &str,
+    ) -> Vec<ValidationError> {
+        if manages_secrets(caller) {
+            return Vec::new();
+        }
+        // A channel is not checked again, so it must not wait for a secret that may be created with a scope.
+        let exists = |name: &&str| {
+            self.deps.machine.read(|replica| {
+                let tenant = replica.tenant_number(caller.tenant());
+                tenant.is_some_and(|tenant| replica.security().secret(tenant, name).is_some())
+            })
+        };
+        if let Some(name) = secrets_named(channels).into_iter().find(|name| !exists(name)) {
+            let detail = format!("there is no secret `{name}`: it must be created before the notification");
+            return vec![ValidationError { pointer: "/channel".into(), detail }];
+        }
+        self.refusals(caller.tenant(), &caller.as_secret_user(), [("/channel".to_owned(), channels)])
+    }
+
+    fn refusals<'a>(
+        self,
+        tenant: &str,
+        user: &Author,
+        places: impl IntoIterator<Item = (String, &'a str)>,
+    ) -> Vec<ValidationError> {
+        let mut checked = BTreeSet::new();
+        let mut errors = Vec::new();
+        for (pointer, text) in places {
+            for name in secrets_named(text).into_iter().filter(|name| checked.insert(*name)) {
+                let scope = self.deps.machine.read(|replica| scope_of(replica, tenant, name));
+                if let Err(detail) = check(&scope, user, name) {
+                    errors.push(ValidationError { pointer: pointer.clone(), detail });
+                }
+                if errors.len() == REFUSALS_MAX {
+                    return errors;
+                }
+            }
+        }
+        errors
+    }
+
+    /// Whether a stored task would be allowed to use all of its secrets now.
+    pub(crate) fn may_use_its_secrets(self, tenant: &str, owner: &str, stored: &Definition) -> bool {
+        let author = stored.author.as_deref();
+        let texts = texts_with_secrets(&stored.action);
+        let mut names = texts.iter().flat_map(|(_, text)| secrets_named(text));
+        names.all(|name| {
+            self.deps.machine.read(|replica| check_stored(replica, tenant, owner, author, name)).is_ok()
+        })
+    }
+}

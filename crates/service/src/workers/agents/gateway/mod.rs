@@ -1,0 +1,151 @@
+//! The node's side of the agent protocol: joining, heartbeats, orders, loans and uploads.
+//!
+//! Invariants: nothing that an agent sends is trusted, and it affects only the attempts that the agent holds. A
+//! response comes from a state that is at least as new as the leader's when it acknowledged the heartbeat. Does not
+//! contain: HTTP, or when an agent counts as silent, which the leader decides.
+
+mod batches;
+mod checks;
+mod cluster_time;
+mod deliveries;
+mod identity;
+mod instances;
+mod loans;
+mod orders;
+mod progress;
+mod sync;
+mod uploads;
+mod waiters;
+mod worker_output;
+mod workspaces;
+
+use std::sync::{Arc, OnceLock};
+
+use escapement_actors::agent::{Cluster, SyncError};
+use escapement_actors::concurrency;
+use escapement_actors::output::CapturedOutput;
+use escapement_actors::ports::ArtifactStore;
+use escapement_domain::base::identifier::NodeId;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::hosts::protocol::{SyncRequest, SyncResponse};
+use escapement_domain::hosts::{AgentId, AgentRejection};
+use escapement_domain::messages::response::Rejection;
+use escapement_executor::IdTokenSource;
+use futures::future::BoxFuture;
+
+use self::batches::Batcher;
+use self::cluster_time::ClusterTime;
+pub(crate) use self::deliveries::Delivered;
+pub use self::deliveries::Delivery;
+pub use self::identity::{AuthenticatedAgent, JoinRequest};
+use self::uploads::Uploads;
+use self::waiters::Waiters;
+use super::AgentService;
+use crate::admin::shards::attempt_files::{CopierState, IncomingFiles};
+use crate::runs::executions::artifact_exchange::InputCache;
+use crate::workers::limits::reservations::ClusterReservations;
+use crate::{Service, ServiceError};
+
+/// What a node needs to serve agents.
+pub struct GatewayDependencies {
+    /// This node.
+    pub node: NodeId,
+    /// Stores uploaded output.
+    pub output: Arc<CapturedOutput>,
+    /// Stores uploaded artifacts. Without it, an attempt that keeps files fails.
+    pub artifacts: Option<Arc<dyn ArtifactStore>>,
+    /// The quota that uploads for parameters have reserved.
+    pub reservations: Arc<dyn ClusterReservations>,
+}
+
+/// A node's memory of the agents that call it.
+#[derive(Default)]
+pub(crate) struct Gateway {
+    dependencies: OnceLock<GatewayDependencies>,
+    id_tokens: OnceLock<IdTokenSource>,
+    batcher: Batcher,
+    time: ClusterTime,
+    waiters: Waiters,
+    uploads: Uploads,
+    inputs: InputCache,
+    pub(crate) incoming_files: IncomingFiles,
+    pub(crate) copier: CopierState,
+}
+
+impl Gateway {
+    pub(crate) fn dependencies(&self) -> Result<&GatewayDependencies, ServiceError> {
+        let unprepared = || ServiceError::Unprepared { reason: "this node does not serve agents".into() };
+        self.dependencies.get().ok_or_else(unprepared)
+    }
+}
+
+impl AgentService<'_> {
+    /// Starts serving agents, with background tasks on the current `LocalSet`. Only the first call has an effect.
+    pub fn start_gateway(self, dependencies: GatewayDependencies) {
+        let output = dependencies.output.clone();
+        if self.gateway.dependencies.set(dependencies).is_err() {
+            return;
+        }
+        concurrency::spawn_local(progress::record(self.gateway.clone(), self.deps.machine.clone(), output));
+        let (gateway, leader) = (self.gateway.clone(), self.deps.leader.clone());
+        concurrency::spawn_local(async move { gateway.batcher.run(&*leader).await });
+        let (gateway, machine) = (self.gateway.clone(), self.deps.machine.clone());
+        let clock = self.deps.clock.clone();
+        let ((), mut entries) = machine.subscribe(|_, _| ());
+        concurrency::spawn_local(async move {
+            while let Some(applied) = entries.recv().await {
+                if let Some(record) = applied.records.last() {
+                    gateway.time.compare(&*clock, record.header.at);
+                }
+                gateway.waiters.wake(&applied);
+                gateway.uploads.forget_ended(&machine, &applied);
+                gateway.incoming_files.forget_ended(&machine);
+                gateway.copier.follow(&applied);
+            }
+        });
+    }
+
+    /// Sets the issuer of the ID tokens in orders. Only the first call has an effect.
+    pub fn issue_id_tokens_with(self, source: IdTokenSource) {
+        self.gateway.id_tokens.get_or_init(|| source);
+    }
+}
+
+fn unknown_agent() -> ServiceError {
+    ServiceError::Rejected(Rejection::Agent(AgentRejection::NoSuchAgent, Since))
+}
+
+/// Whether an error means that the cluster does not know the agent or its key, so that a retry is pointless.
+#[must_use]
+pub fn is_unknown_agent(error: &ServiceError) -> bool {
+    matches!(error, ServiceError::Rejected(Rejection::Agent(AgentRejection::NoSuchAgent, _)))
+}
+
+/// The cluster, for an agent that calls a node's service directly.
+#[derive(Clone, Debug)]
+pub struct LocalCluster {
+    service: Service,
+    agent: AgentId,
+}
+
+impl LocalCluster {
+    /// Connects an agent that is already registered.
+    #[must_use]
+    pub fn new(service: Service, agent: AgentId) -> Self {
+        Self { service, agent }
+    }
+}
+
+impl Cluster for LocalCluster {
+    fn sync(&self, request: SyncRequest) -> BoxFuture<'static, Result<SyncResponse, SyncError>> {
+        let Self { service, agent } = self.clone();
+        Box::pin(async move {
+            service.agent_service().sync(agent, request).await.map_err(|error| {
+                match is_unknown_agent(&error) {
+                    true => SyncError::Rejected(error.to_string()),
+                    false => SyncError::Unavailable(error.to_string()),
+                }
+            })
+        })
+    }
+}

@@ -1,0 +1,170 @@
+//! The memory that tenants hold in the replicated state, and its limits.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use escapement_actors::intent::Intent;
+use escapement_boxed::boxed;
+use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::{Client, Request};
+use escapement_domain::messages::response::Rejection;
+use escapement_domain::state::ClusterState;
+use escapement_domain::tenants::memory::{MemoryLimits, MemoryRequest, MemorySettings, MemoryUsage};
+use escapement_formats::json::{Field, Node, ValidationError, read, request_body};
+use escapement_security::Permission;
+use escapement_task_files::tasks::memory_size;
+use utoipa::ToSchema;
+
+use super::LimitService;
+use crate::Service;
+use crate::admin::cluster::configuration::node_caller;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+
+/// The largest accounts that a cluster administrator sees.
+const ACCOUNTS_LISTED_MAX: usize = 100;
+/// Those of them that get a warning.
+const ACCOUNTS_WARNED_MAX: usize = 5;
+
+request_body! {
+    /// The memory settings. An omitted or null limit is derived from the nodes' memory.
+    #[derive(Debug, ToSchema)]
+    pub struct MemoryConfiguration("memory settings") {
+        /// Whether new work is refused at a limit. Otherwise the cluster only warns.
+        enforced: bool = required(Field::boolean),
+        /// The limit of all tenants together, in bytes. Default: 30 % of the smallest node's memory.
+        cluster_bytes: Option<u64> = optional(memory_size),
+        /// The limit of each tenant, in bytes. Default: 75 % of the cluster's limit, which also caps it.
+        tenant_bytes: Option<u64> = optional(memory_size),
+    }
+}
+
+/// Parses memory settings.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn memory_settings(node: Node<'_>) -> Result<MemorySettings, Vec<ValidationError>> {
+    let body = read::document(node, MemoryConfiguration::read)?;
+    Ok(MemorySettings::new(body.enforced, body.cluster_bytes, body.tenant_bytes))
+}
+
+/// The memory limits and the accounts that a caller may see.
+#[derive(Clone, Debug)]
+pub struct MemoryView {
+    /// What an operator has chosen.
+    pub settings: MemorySettings,
+    /// The limits in effect.
+    pub limits: MemoryLimits,
+    /// The bytes of all tenants together.
+    pub used_bytes: u64,
+    /// The accounts by tenant, largest first.
+    pub accounts: Vec<(Arc<str>, MemoryUsage)>,
+}
+
+fn view(replica: &ClusterState, caller: &Caller) -> MemoryView {
+    let sees_all = caller.may(Permission::ManageCluster).is_ok();
+    let mut accounts = Vec::new();
+    for (number, tenant) in (0..).map(TenantId).zip(replica.tenants()).skip(1) {
+        if (sees_all || *tenant.name == *caller.tenant()) && !replica.is_gone(number) {
+            accounts.push((tenant.name.clone(), replica.memory_usage(Some(number))));
+        }
+    }
+    accounts.retain(|(name, _)| escapement_domain::tenants::shard::original_of(name).is_none());
+    accounts.sort_unstable_by_key(|(_, usage)| Reverse(usage.total()));
+    accounts.truncate(ACCOUNTS_LISTED_MAX);
+
+    let used_bytes = replica.memory_usage(None).total();
+    MemoryView { settings: replica.memory_settings(), limits: replica.memory_limits(), used_bytes, accounts }
+}
+
+impl<'a> LimitService<'a> {
+    /// Returns the memory limits, with every account for a cluster administrator and the caller's own otherwise.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn memory(self, caller: &Caller) -> Result<MemoryView, ServiceError> {
+        caller.may(Permission::Read).or_else(|_| caller.may(Permission::ManageCluster))?;
+        self.await_readable(caller.consistency).await?;
+        Ok(self.deps.machine.read(|replica| view(replica, caller)))
+    }
+
+    /// Replaces the memory settings.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn configure_memory(
+        self,
+        caller: &Caller,
+        settings: MemorySettings,
+    ) -> Result<MemoryView, ServiceError> {
+        caller.may(Permission::ManageCluster)?;
+        self.require(Capability::MemoryLimits, "memory limits").await?;
+        self.execute(caller, Intent::Shared(Request::Memory(MemoryRequest::Configure(settings), Since)))
+            .await?;
+        Ok(self.deps.machine.read(|replica| view(replica, caller)))
+    }
+
+    /// Submits a node's own request about memory.
+    ///
+    /// # Errors
+    /// [`ServiceError`]: it may or may not have been applied, and can be repeated.
+    #[boxed('a)]
+    pub async fn submit_memory_request(
+        self,
+        node: NodeId,
+        request: MemoryRequest,
+    ) -> Result<(), ServiceError> {
+        self.execute(&node_caller(node), Intent::Shared(Request::Memory(request, Since))).await.map(drop)
+    }
+
+    /// A warning for each high account that the caller may see.
+    pub(crate) fn memory_warnings(self, caller: &Caller) -> Vec<String> {
+        self.deps.machine.read(|replica| {
+            let MemoryView { settings, accounts, .. } = view(replica, caller);
+            let tenants = accounts.iter().take(ACCOUNTS_WARNED_MAX).filter_map(|(name, _)| {
+                let own = replica.high_account(replica.tenant_number(name)).filter(|it| !it.is_cluster)?;
+                Some((format!("tenant {name}"), own))
+            });
+
+            let mut warnings = Vec::new();
+            for (name, pressure) in
+                tenants.chain(replica.high_account(None).map(|it| ("the cluster".into(), it)))
+            {
+                let state = match (settings.is_enforced, pressure.used_bytes >= pressure.limit_bytes) {
+                    (true, true) => "has reached its memory limit, and refuses new work",
+                    (true, false) => "is near its memory limit, at which it refuses new work",
+                    (false, true) => "has reached its memory limit, which is not enforced",
+                    (false, false) => "is near its memory limit, which is not enforced",
+                };
+                warnings.push(format!("{name} {state}: {pressure}; see `escapement quota memory`"));
+            }
+            warnings
+        })
+    }
+}
+
+impl Service {
+    /// The rejection that new work would get from a full account. The log would remember each one, so clients that keep trying
+    /// could keep the account full.
+    pub(crate) fn memory_refusal(&self, client: &Client, intent: &Intent) -> Option<Rejection> {
+        self.deps.machine.read(|replica| {
+            let tenant = replica.tenant_number(&client.tenant)?;
+            let pressure = replica.full_account(Some(tenant))?;
+            let rejection = match intent {
+                Intent::Shared(request) | Intent::OfTask(_, request) => {
+                    replica.check_memory(tenant, request).err()?
+                }
+                Intent::UpdateTask { .. } | Intent::ChangeTasks(_) => return None,
+                Intent::CreateTask(_)
+                | Intent::CreateTasks(_)
+                | Intent::StageTasks { .. }
+                | Intent::Backfill { .. } => Rejection::MemoryFull(pressure, Since),
+            };
+            replica.window().recall(client, Some(tenant)).is_none().then_some(rejection)
+        })
+    }
+}

@@ -1,0 +1,168 @@
+//! The members of pools: their validation, and the operations that set and show them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use escapement_boxed::boxed;
+use escapement_domain::base::collecting::CollectTree as _;
+use escapement_domain::base::identifier::ExecutionId;
+use escapement_domain::base::limits::{CAPACITY_MAX, NAME_BYTES_MAX, POOL_MEMBERS_MAX};
+use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::codec::Since;
+use escapement_domain::messages::command::Request;
+use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::starts::run_values::member_variable;
+use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, read_object, shown};
+use escapement_security::Permission;
+
+use super::LimitService;
+use super::gate_input::READ_ONLY;
+use super::gates::GateView;
+use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
+
+/// The definition of a pool.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PoolDefinition {
+    /// Its capacity.
+    pub capacity: u32,
+    /// Its members; `None` keeps those that it has.
+    pub members: Option<Vec<Arc<str>>>,
+}
+
+/// A pool's members, and the execution that has each of those in use.
+#[derive(Clone, Debug, Default)]
+pub struct PoolMembers {
+    /// The members.
+    pub all: Vec<Arc<str>>,
+    /// The holders. A member that was removed is listed until its holder ends.
+    pub held: BTreeMap<Arc<str>, ExecutionId>,
+}
+
+/// Parses the definition of a pool.
+///
+/// # Errors
+/// All validation errors, at least one.
+pub fn pool_definition(node: Node<'_>) -> Result<PoolDefinition, Vec<ValidationError>> {
+    read_object(node, "a pool", |fields, errors| {
+        fields.ignore(&READ_ONLY);
+        fields.ignore(&["members_held"]);
+        let members = fields.read("members", errors, members);
+        let count = members.as_ref().map_or(0, Vec::len) as u32;
+
+        let capacity = if count > 0 || !errors.is_empty() {
+            fields.read("capacity", errors, read::integer(0..=CAPACITY_MAX)).unwrap_or(count)
+        } else {
+            fields.read_required("capacity", None, errors, read::integer(0..=CAPACITY_MAX))?
+        };
+        if count > 0 && capacity > count {
+            errors.add(
+                "/capacity",
+                format!("the capacity cannot exceed the number of members, which is {count}"),
+            );
+        }
+        Some(PoolDefinition { capacity, members })
+    })
+}
+
+fn members(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Arc<str>>> {
+    let mut members = Vec::<Arc<str>>::new();
+    for element in field.elements_up_to(POOL_MEMBERS_MAX, "members", errors)? {
+        let Some(name) = element.line(NAME_BYTES_MAX, errors) else { continue };
+        if members.iter().any(|earlier| **earlier == name) {
+            errors.add(&element.pointer, format!("`{}` is listed twice", shown(&name)));
+        } else if !name.starts_with(char::is_alphanumeric) || !name.chars().all(is_plain) {
+            // A member is substituted into URLs and arguments.
+            errors.add(
+                &element.pointer,
+                "a member has letters, digits and `-_.:@/`, and begins with a letter or a digit",
+            );
+        }
+        members.push(name.into());
+    }
+    Some(members)
+}
+
+fn is_plain(character: char) -> bool {
+    character.is_alphanumeric() || "-_.:@/".contains(character)
+}
+
+impl<'a> LimitService<'a> {
+    /// Whether the cluster writes a format that has members.
+    #[must_use]
+    pub fn supports_members(self) -> bool {
+        self.deps.machine.supports(Capability::PoolMembers)
+    }
+
+    /// Creates or changes a pool, and returns whether it is new.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn put_pool(
+        self,
+        caller: &Caller,
+        name: &str,
+        definition: PoolDefinition,
+    ) -> Result<(GateView, bool), ServiceError> {
+        caller.may(Permission::ManageLimits)?;
+        // A called task also gets the members of its caller, so no single task shows that two pools meet.
+        let has_members = definition.members.as_ref().is_some_and(|members| !members.is_empty());
+        if has_members && let Some(twin) = self.pool_with_same_variable(caller, name) {
+            let variable = member_variable(name);
+            let detail = format!(
+                "the pools `{twin}` and `{name}` would share the variable `{variable}`; choose another name"
+            );
+            return Err(ServiceError::Invalid {
+                faults: vec![ValidationError { pointer: "/members".into(), detail }],
+            });
+        }
+        self.restore_pool(caller, name, definition).await
+    }
+
+    fn pool_with_same_variable(self, caller: &Caller, name: &str) -> Option<String> {
+        let variable = member_variable(name);
+        self.deps.machine.read(|replica| {
+            let mut limits = replica.queue().limits(replica.tenant_number(caller.tenant())?);
+            limits.find_map(|(limit, state)| {
+                let ConcurrencyLimit::Pool(other) = limit else { return None };
+                let is_twin =
+                    **other != *name && !state.members().is_empty() && member_variable(other) == variable;
+                is_twin.then(|| other.to_string())
+            })
+        })
+    }
+
+    /// As [`Self::put_pool`], for a definition that the pool has had before.
+    #[boxed('a)]
+    pub(crate) async fn restore_pool(
+        self,
+        caller: &Caller,
+        name: &str,
+        PoolDefinition { capacity, members }: PoolDefinition,
+    ) -> Result<(GateView, bool), ServiceError> {
+        caller.may(Permission::ManageLimits)?;
+        let pool = ConcurrencyLimit::Pool(name.into());
+        // Below the format that has members, there are none to remove.
+        let is_needed = |members: &Vec<_>| !members.is_empty() || self.supports_members();
+        let Some(members) = members.filter(is_needed) else {
+            return self.put_gate(caller, pool, capacity).await;
+        };
+
+        self.require(Capability::PoolMembers, "members of pools").await?;
+        let request = Request::PutPool { name: name.into(), capacity, members, since: Since };
+        self.submit_gate(caller, pool, request).await
+    }
+
+    /// The members of a pool. The caller has read the pool.
+    #[must_use]
+    pub fn members(self, caller: &Caller, pool: &ConcurrencyLimit) -> PoolMembers {
+        let found = self.deps.machine.read(|replica| {
+            let ConcurrencyLimit::Pool(name) = pool else { return None };
+            let state = replica.queue().limit(replica.tenant_number(caller.tenant())?, pool)?;
+            let held = replica.held_members(name, state).map(|(member, holder)| (member.clone(), holder));
+            Some(PoolMembers { all: state.members().to_vec(), held: held.collect_tree() })
+        });
+        found.unwrap_or_default()
+    }
+}
