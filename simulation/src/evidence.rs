@@ -13,8 +13,8 @@ use escapement_domain::placement::ConcurrencyLimit;
 use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Definition;
-use escapement_service::TaskState;
 use escapement_service::monitoring::problems::Problem;
+use escapement_service::tasks::view::TaskState;
 
 use crate::profile::{LATENESS_MS, LATENESS_WITH_QUORUM_MS, Settings};
 use crate::starts::StartCall;

@@ -9,8 +9,9 @@ use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json;
 use escapement_security::Role;
+use escapement_service::tasks::batch::TaskChangeError;
 use escapement_service::testing::{TestNode, caller};
-use escapement_service::{Caller, Service, ServiceError, TaskChangeError};
+use escapement_service::{Caller, Service, ServiceError};
 use serde_json::{Value, json};
 
 use super::{BODY_BYTES, Budget, Generator, check};

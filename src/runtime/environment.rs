@@ -12,9 +12,12 @@ use escapement_executor::{Callbacks, ExecutorOptions, Housekeeping, executors};
 use escapement_node::assembly::NodeEnvironment;
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::{Keys, Vault};
+use escapement_service::Service;
 use escapement_service::monitoring::notifications::{MailServer, ProblemLink, Sender};
 use escapement_service::runs::executions::artifact_exchange::artifact_exchange;
-use escapement_service::{Service, id_token_source, secret_guard, secret_source};
+use escapement_service::tasks::secrets::scopes::secret_guard;
+use escapement_service::tasks::secrets::service::secret_source;
+use escapement_service::workers::id_tokens::id_token_source;
 use escapement_telemetry::{Metrics, Spans, TracedExecutor};
 use rustix::process::geteuid;
 

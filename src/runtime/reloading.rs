@@ -19,8 +19,7 @@ use escapement_domain::state::ClusterState;
 use escapement_http::ServerControl;
 use escapement_node::assembly::Node;
 use escapement_security::{DataKeys, Keys};
-use escapement_service::Configuration;
-use escapement_service::admin::cluster::configuration::Reloaded;
+use escapement_service::admin::cluster::configuration::{Configuration, Reloaded};
 use escapement_service::admin::cluster::service::ClusterError;
 use escapement_service::monitoring::notifications::Sender;
 use parking_lot::Mutex;
@@ -211,7 +210,7 @@ impl Configuration for Reloader {
         self.components.get()?.upgrade()?.certificates.warning()
     }
 
-    fn certificate_ends(&self) -> Vec<escapement_service::CertificateEnd> {
+    fn certificate_ends(&self) -> Vec<escapement_service::admin::cluster::configuration::CertificateEnd> {
         let components = self.components.get().and_then(Weak::upgrade);
         components.map(|components| components.certificates.ends()).unwrap_or_default()
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_domain::base::identifier::TaskId;
-use escapement_service::TaskState;
+use escapement_service::tasks::view::TaskState;
 use escapement_simulation::evidence::{
     ClientRequest, ClientResponse, Missing, ObservedTask, OperationOutcome,
 };

@@ -6,7 +6,7 @@ use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::alert::AlertFinding;
 use escapement_security::Permission;
-use escapement_service::AlertView;
+use escapement_service::monitoring::alerts::service::AlertView;
 use escapement_service::monitoring::alerts::{AlertMetric, AlertRule, HostMetric, MetricRule, ResultRule};
 
 use super::csv::{Rows, optional_cell as cell, table};

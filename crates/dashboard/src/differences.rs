@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_audit::definition_json;
 use escapement_domain::tasks::definition::Definition;
 use escapement_formats::lines;
-use escapement_service::DefinitionVersion;
+use escapement_service::tasks::versions::DefinitionVersion;
 use escapement_task_files::tasks::minimal_fields;
 use serde_json::Value;
 

@@ -12,7 +12,8 @@ use escapement_domain::hosts::is_node_host;
 use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_security::Permission;
 use escapement_service::monitoring::notifications::IncidentView;
-use escapement_service::{Caller, Consistency, NotificationView};
+use escapement_service::monitoring::notifications::service::NotificationView;
+use escapement_service::{Caller, Consistency};
 use serde::Deserialize;
 
 use super::formatting::{DisplayTime, counted};

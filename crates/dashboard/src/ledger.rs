@@ -17,7 +17,8 @@ use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::ValidationError;
 use escapement_service::tasks::ledger::{LedgerQuery, LedgerView};
 use escapement_service::tasks::schedules::occurrence_input::BackfillRange;
-use escapement_service::{Consistency, ServiceError, TaskView};
+use escapement_service::tasks::view::TaskView;
+use escapement_service::{Consistency, ServiceError};
 use serde::Deserialize;
 
 use self::grid::{COLUMNS_MAX, GridRow, LedgerGrid, icon, today};

@@ -7,8 +7,13 @@ use escapement_domain::base::collecting::SharedSort as _;
 use escapement_domain::base::limits::CAPACITY_MAX;
 use escapement_domain::placement::{BreakerState, ConcurrencyLimit};
 use escapement_security::Permission;
+use escapement_service::tasks::listing::TaskFilter;
 use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder};
-use escapement_service::{BreakerView, GateKind, GateView, QueueView, QuotaView, TaskFilter, WorkerView};
+use escapement_service::workers::limits::breakers::BreakerView;
+use escapement_service::workers::limits::gates::{GateKind, GateView};
+use escapement_service::workers::limits::queues::QueueView;
+use escapement_service::workers::limits::quotas::QuotaView;
+use escapement_service::workers::service::WorkerView;
 
 use super::csv::{Rows, optional_cell, table};
 use super::formatting::counted;

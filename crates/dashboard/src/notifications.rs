@@ -13,10 +13,11 @@ use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_domain::monitoring::notification::Delivery;
 use escapement_responses::notifications::Destination;
 use escapement_security::Permission;
+use escapement_service::monitoring::notifications::service::{NotificationView, ProblemView};
 use escapement_service::monitoring::notifications::{
     Channel, DestinationView, IncidentView, Rule, UndeliveredView,
 };
-use escapement_service::{Caller, Consistency, NotificationView, ProblemView, ServiceError};
+use escapement_service::{Caller, Consistency, ServiceError};
 
 use super::confirm::Confirmation;
 use super::formatting::{DisplayTime, counted};

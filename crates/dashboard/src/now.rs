@@ -16,7 +16,9 @@ use escapement_domain::placement::BreakerState;
 use escapement_security::Permission;
 use escapement_service::context::read_models::{ExecutionQuery, ExecutionRow};
 use escapement_service::monitoring::problems::Problems;
-use escapement_service::{Consistency, ServiceError, TaskFilter, TaskState};
+use escapement_service::tasks::listing::TaskFilter;
+use escapement_service::tasks::view::TaskState;
+use escapement_service::{Consistency, ServiceError};
 
 use self::problems::ProblemRow;
 use super::execution_list::{WAITING_STATUSES, task_name};

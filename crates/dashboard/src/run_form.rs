@@ -14,7 +14,8 @@ use escapement_domain::tasks::parameter_kinds::ParameterKind;
 use escapement_domain::tasks::parameters::Parameter;
 use escapement_formats::json::{self, ValidationError, read};
 use escapement_responses::tasks::uploaded_file::UploadedFile;
-use escapement_service::{ServiceError, TaskView};
+use escapement_service::ServiceError;
+use escapement_service::tasks::view::TaskView;
 use escapement_task_files::tasks::{host_terms, is_required_parameter, typed_value};
 use serde_json::Value;
 

@@ -4,7 +4,8 @@
 use askama::Template;
 use escapement_api::handlers::find_version;
 use escapement_domain::base::identifier::TaskId;
-use escapement_service::{Caller, Consistency, DefinitionVersion};
+use escapement_service::tasks::versions::DefinitionVersion;
+use escapement_service::{Caller, Consistency};
 
 use super::differences::{Difference, version_differences};
 use super::formatting::{DisplayTime, counted};

@@ -3,7 +3,7 @@
 use escapement_domain::monitoring::deadline::Deadline;
 use escapement_domain::workflows::Wait;
 use escapement_domain::workflows::{Plan, PlannedStep, StepWork};
-use escapement_service::TaskView;
+use escapement_service::tasks::view::TaskView;
 
 use super::chain::{Chain, ChainStep};
 use super::execution_list::task_name;

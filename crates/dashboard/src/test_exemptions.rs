@@ -9,8 +9,9 @@ use escapement_api::problem::Problem;
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::test_exemption::Exemption;
 use escapement_formats::json::{self, ValidationError};
+use escapement_service::ServiceError;
 use escapement_service::runs::test_results::TargetName;
-use escapement_service::{ServiceError, TaskView};
+use escapement_service::tasks::view::TaskView;
 
 use super::formatting::counted;
 use super::frame::{Frame, Page, Visitor, encoded, see_other};

@@ -11,8 +11,9 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::timers::{Timer, TimerId, TimerRejection};
+use escapement_service::ServiceError;
 use escapement_service::tasks::timers::TimerSummary;
-use escapement_service::{ServiceError, TaskView};
+use escapement_service::tasks::view::TaskView;
 use serde::Deserialize;
 
 use super::confirm::Confirmation;

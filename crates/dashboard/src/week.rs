@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chrono::{NaiveDate, Timelike as _};
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::forecast::Peak;
-use escapement_service::ForecastQuery;
+use escapement_service::tasks::schedules::forecast::ForecastQuery;
 
 use super::csv::table;
 use super::frame::{Page, PageError, Visitor};

@@ -2,9 +2,10 @@
 
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::alert::AlertFinding;
+use escapement_service::monitoring::alerts::evaluation::BacktestFinding;
+use escapement_service::monitoring::alerts::service::AlertView;
 use escapement_service::monitoring::alerts::{MetricRule, ResultRule};
 use escapement_service::monitoring::notifications::input::TaskScope;
-use escapement_service::{AlertView, BacktestFinding};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;

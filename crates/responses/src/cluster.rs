@@ -4,7 +4,7 @@ use escapement_actors::ports::DiskUse;
 use escapement_service::admin::cluster::configuration::Reloaded;
 use escapement_service::admin::cluster::service::{ClusterStatus, DiskStatus, NodeStatus};
 use escapement_service::tasks::secrets::master_keys::MasterKeyStatus;
-use escapement_service::{NodeWork, WorkerState};
+use escapement_service::workers::service::{NodeWork, WorkerState};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

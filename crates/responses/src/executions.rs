@@ -12,7 +12,7 @@ use escapement_service::admin::access::ScopedNames;
 use escapement_service::context::read_models::{AttemptRow, AttemptWorker, ExecutionRow, OutputLine};
 use escapement_service::runs::executions::service::{ExecutionCounts, OpenExecutionState};
 use escapement_service::runs::workflows::step_summary::StepSummary;
-use escapement_service::{ExternalWorkerView, WorkerView};
+use escapement_service::workers::service::{ExternalWorkerView, WorkerView};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;

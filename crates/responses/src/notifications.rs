@@ -4,10 +4,10 @@ use escapement_domain::base::enum_names::EnumNames;
 use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_domain::monitoring::notification::Delivery;
 use escapement_service::monitoring::notifications::input::{Escalation, TaskScope};
+use escapement_service::monitoring::notifications::service::{NotificationView, ProblemView};
 use escapement_service::monitoring::notifications::{
     Channel, DestinationView, IncidentView, UndeliveredView,
 };
-use escapement_service::{NotificationView, ProblemView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -15,6 +15,7 @@ use escapement_task_files::tasks::ValidatedTask;
 
 use super::testing::{LeaderLink, TestNode, caller};
 use super::*;
+use crate::tasks::bulk::BulkOutcome;
 
 /// A manual task that does nothing.
 pub(crate) fn noop(service: &Service) -> ValidatedTask {

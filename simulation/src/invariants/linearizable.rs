@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::messages::record::Record;
 use escapement_domain::state::ClusterState;
-use escapement_service::TaskState;
+use escapement_service::tasks::view::TaskState;
 
 use super::effects::effects;
 use super::task_history::TaskHistories;

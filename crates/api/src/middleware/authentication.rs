@@ -26,7 +26,8 @@ use escapement_security::reloadable::Reloadable;
 use escapement_security::{
     ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, Role, SessionKey, TokenError, VerifiedToken, bearer,
 };
-use escapement_service::{AuditedAction, Service, ServiceError};
+use escapement_service::insight::audit::activities::AuditedAction;
+use escapement_service::{Service, ServiceError};
 use escapement_telemetry::CorrelationId;
 use governor::clock::Clock;
 use governor::middleware::NoOpMiddleware;

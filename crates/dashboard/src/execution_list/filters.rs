@@ -4,7 +4,7 @@ use escapement_api::request::Parameters;
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::Status;
-use escapement_service::TaskFilter;
+use escapement_service::tasks::listing::TaskFilter;
 use escapement_service::workers::agents::check_name;
 
 use super::task_name;

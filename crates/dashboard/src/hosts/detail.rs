@@ -12,9 +12,10 @@ use escapement_domain::messages::command::Programs;
 use escapement_formats::json::{self, ValidationError};
 use escapement_security::Permission;
 use escapement_service::context::read_models::ExecutionQuery;
+use escapement_service::tasks::listing::TaskFilter;
+use escapement_service::tasks::view::TaskState;
 use escapement_service::workers::agents::AgentView;
 use escapement_service::workers::agents::input::agent_labels;
-use escapement_service::{TaskFilter, TaskState};
 use serde::Deserialize;
 
 use super::{HostRow, pairs, resources};

@@ -1,8 +1,8 @@
 //! The open incidents of the notifications page as CSV.
 
 use escapement_domain::monitoring::incident::IncidentKind;
-use escapement_service::ProblemView;
 use escapement_service::monitoring::notifications::IncidentView;
+use escapement_service::monitoring::notifications::service::ProblemView;
 
 use super::describe_state;
 use crate::csv::{Rows, optional_cell as cell, table};

@@ -5,9 +5,10 @@ use escapement_domain::hosts::is_node_host;
 use escapement_domain::monitoring::ledger::Verdict;
 use escapement_responses::open_problems::undone_work;
 use escapement_security::Permission;
+use escapement_service::ServiceError;
 use escapement_service::context::read_models::ExecutionRow;
 use escapement_service::monitoring::problems::{Problem, ProblemKind, Remedy};
-use escapement_service::{ServiceError, TaskState, TaskView};
+use escapement_service::tasks::view::{TaskState, TaskView};
 
 use crate::formatting::{DisplayTime, StatusIcon};
 use crate::frame::{PageError, Visitor, encoded};

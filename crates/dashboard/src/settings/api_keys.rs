@@ -4,7 +4,7 @@ use escapement_api::middleware::limited_keys::check_names;
 use escapement_api::problem::Problem;
 use escapement_responses::access::ApiKey;
 use escapement_security::{CustomRoles, Permission, Role};
-use escapement_service::OwnedTasks;
+use escapement_service::admin::access::api_keys::OwnedTasks;
 use escapement_service::admin::access::input::api_key;
 use serde_json::{Value, json};
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use actix_web::HttpResponse;
 use escapement_api::problem::Problem;
 use escapement_responses::access::ApiKey;
+use escapement_service::Caller;
+use escapement_service::admin::access::api_keys::OwnedTasks;
 use escapement_service::admin::access::input::{keys_to_confirm, rotation};
-use escapement_service::{Caller, OwnedTasks};
 
 use super::api_keys::ApiKeys;
 use super::form::Control::{Checkboxes, Select, Text};

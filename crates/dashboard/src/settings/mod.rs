@@ -21,7 +21,7 @@ use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_domain::tasks::definition::Definition;
 use escapement_formats::json::{self, Node, ValidationError};
-use escapement_service::TaskFilter;
+use escapement_service::tasks::listing::TaskFilter;
 use escapement_task_files::tasks::check_name;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;

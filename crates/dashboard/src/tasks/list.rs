@@ -9,8 +9,10 @@ use escapement_domain::base::identifier::TaskId;
 use escapement_domain::executions::state::Status;
 use escapement_domain::starts::Hold;
 use escapement_domain::tasks::trigger::Trigger;
+use escapement_service::tasks::listing::TaskFilter;
 use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder, TaskSurvey};
-use escapement_service::{Consistency, ServiceError, TaskFilter, TaskState, TaskView};
+use escapement_service::tasks::view::{TaskState, TaskView};
+use escapement_service::{Consistency, ServiceError};
 
 use super::list_query::{ListQuery, ORDERS, Show};
 use super::marks::{MARKED, Marks};

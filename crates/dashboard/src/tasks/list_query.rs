@@ -3,8 +3,9 @@
 use escapement_api::request::Parameters;
 use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_service::tasks::condition::TaskCondition;
+use escapement_service::tasks::listing::TaskFilter;
 use escapement_service::tasks::survey::TaskOrder;
-use escapement_service::{TaskFilter, TaskState};
+use escapement_service::tasks::view::TaskState;
 
 use crate::frame::encoded;
 

@@ -7,7 +7,8 @@ use escapement_domain::executions::state::Status;
 use escapement_domain::monitoring::ledger::Verdict;
 use escapement_service::context::read_models::ExecutionRow;
 use escapement_service::runs::workflows::steps::{WorkflowStep, WorkflowView};
-use escapement_service::{Caller, Consistency, LargeRead, TaskView};
+use escapement_service::tasks::view::TaskView;
+use escapement_service::{Caller, Consistency, LargeRead};
 
 use super::LateRuns;
 use crate::formatting::{StatusIcon, format_duration, format_rough_duration};

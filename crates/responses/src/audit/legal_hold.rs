@@ -1,6 +1,6 @@
 //! Response types for legal holds.
 
-use escapement_service::LegalHoldView;
+use escapement_service::insight::audit::legal_holds::LegalHoldView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::placement::{self, ConcurrencyLimit};
 use escapement_formats::string_enum;
-use escapement_service::{BreakerView, Caller, Claimant, GateView, Service};
+use escapement_service::workers::limits::breakers::BreakerView;
+use escapement_service::workers::limits::gates::{Claimant, GateView};
+use escapement_service::{Caller, Service};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -2,7 +2,7 @@
 
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::placement::rules::queue_counts::{QueueMetrics, Traffic};
-use escapement_service::{QueueDetails, QueueView};
+use escapement_service::workers::limits::queues::{QueueDetails, QueueView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

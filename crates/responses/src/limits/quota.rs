@@ -1,7 +1,7 @@
 //! Response types for tenant quotas.
 
-use escapement_service::QuotaView;
 use escapement_service::workers::limits::quota_input::QuotaBounds;
+use escapement_service::workers::limits::quotas::QuotaView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

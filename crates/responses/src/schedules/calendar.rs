@@ -1,8 +1,8 @@
 //! Response types for calendars.
 
 use escapement_domain::schedule::calendar as domain;
-use escapement_service::CalendarView;
 use escapement_service::tasks::schedules::calendar_input::CalendarBody;
+use escapement_service::tasks::schedules::calendars::CalendarView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

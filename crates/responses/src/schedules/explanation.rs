@@ -131,7 +131,10 @@ impl From<DisplayedInstant> for Occurrence {
 
 impl Explanation {
     /// Converts a task's explanation.
-    pub fn of(task: TaskId, explanation: escapement_service::Explanation) -> Self {
+    pub fn of(
+        task: TaskId,
+        explanation: escapement_service::tasks::schedules::explanation::Explanation,
+    ) -> Self {
         Self {
             task_id: task.to_string(),
             schedule: explanation.schedule,
@@ -140,7 +143,10 @@ impl Explanation {
                 timezone: explanation.business_clock.local_clock().name().into(),
                 starts_at_second: explanation.business_clock.day_starts_at(),
             }),
-            state: explanation.state.map_or("deleted", escapement_service::TaskState::word).into(),
+            state: explanation
+                .state
+                .map_or("deleted", escapement_service::tasks::view::TaskState::word)
+                .into(),
             next: explanation.next.into_iter().map(Occurrence::from).collect(),
             waits_for: explanation.waits_for.into_iter().map(Wait::from).collect(),
             instant: explanation.instant.map(Instant::from),
@@ -148,15 +154,15 @@ impl Explanation {
     }
 }
 
-impl From<escapement_service::Wait> for Wait {
-    fn from(wait: escapement_service::Wait) -> Self {
+impl From<escapement_service::tasks::wait_reasons::Wait> for Wait {
+    fn from(wait: escapement_service::tasks::wait_reasons::Wait) -> Self {
         let execution_id = wait.execution.map(|execution| execution.to_string());
         Self { reason: wait.reason.into(), detail: wait.detail, execution_id }
     }
 }
 
-impl From<escapement_service::ExplainedOccurrence> for Instant {
-    fn from(explained: escapement_service::ExplainedOccurrence) -> Self {
+impl From<escapement_service::tasks::schedules::explanation::ExplainedOccurrence> for Instant {
+    fn from(explained: escapement_service::tasks::schedules::explanation::ExplainedOccurrence) -> Self {
         let fire = explained.fire.as_ref();
         let settled = fire.and_then(|fire| fire.settled);
         Self {

@@ -1,7 +1,7 @@
 //! Response types for the load forecast.
 
 use escapement_domain::tasks::forecast::Peak;
-use escapement_service::{Load, TenantLoad};
+use escapement_service::tasks::schedules::forecast::{Load, TenantLoad};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -4,7 +4,7 @@ use escapement_domain::base::identifier::TaskId;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::tasks::state::Override;
-use escapement_service::BackfillView;
+use escapement_service::tasks::schedules::backfills::BackfillView;
 use escapement_service::tasks::schedules::occurrence_input::{Deed, OccurrenceChange};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -3,9 +3,10 @@
 use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_domain::tasks::state::LastExecution as DomainLastExecution;
 use escapement_formats::string_enum;
+use escapement_service::tasks::by_name::{PlannedChange, PlannedTask};
 use escapement_service::tasks::holds::PauseEffect;
-use escapement_service::tasks::view::LoanView;
-use escapement_service::{PlannedChange, PlannedTask, TaskView, Upcoming};
+use escapement_service::tasks::schedules::upcoming::Upcoming;
+use escapement_service::tasks::view::{LoanView, TaskView};
 use escapement_task_files::tasks::{Kind, TaskDefinition};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,6 +1,6 @@
 //! Types for the versions of a task's definition.
 
-use escapement_service::DefinitionVersion;
+use escapement_service::tasks::versions::DefinitionVersion;
 use escapement_task_files::tasks::{TaskDefinition, changed_fields, definition_json};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! External events.
 
-use escapement_service::Published as View;
+use escapement_service::runs::workflows::publications::Published as View;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -47,8 +47,8 @@ pub struct UnstartedTask {
     pub reason: String,
 }
 
-impl From<escapement_service::UnstartedTask> for UnstartedTask {
-    fn from(view: escapement_service::UnstartedTask) -> Self {
+impl From<escapement_service::runs::workflows::publications::UnstartedTask> for UnstartedTask {
+    fn from(view: escapement_service::runs::workflows::publications::UnstartedTask) -> Self {
         Self {
             task_id: view.task.to_string(),
             task_name: view.name,

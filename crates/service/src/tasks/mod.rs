@@ -1,13 +1,13 @@
 //! Task definitions: creating, changing, listing and applying them.
 
-pub(crate) mod apply;
+pub mod apply;
 pub(crate) mod apply_order;
 mod approval_roles;
 pub(crate) mod authorship;
-pub(crate) mod batch;
+pub mod batch;
 mod breakage;
-pub(crate) mod bulk;
-pub(crate) mod by_name;
+pub mod bulk;
+pub mod by_name;
 mod calls;
 mod checks;
 pub mod condition;
@@ -17,13 +17,13 @@ mod extra_runs;
 pub mod holds;
 pub(crate) mod hosts;
 pub mod ledger;
-pub(crate) mod listing;
+pub mod listing;
 pub mod manual_start;
 mod names;
 mod narrowing;
 mod offline;
 mod owners;
-pub(crate) mod preview;
+pub mod preview;
 pub mod redaction;
 pub(crate) mod references;
 mod relations;
@@ -36,9 +36,9 @@ pub(crate) mod successors;
 pub mod survey;
 pub mod timers;
 pub mod uploads;
-pub(crate) mod versions;
+pub mod versions;
 pub mod view;
-pub(crate) mod wait_reasons;
+pub mod wait_reasons;
 mod waiting_jobs;
 mod warnings;
 

@@ -18,9 +18,9 @@ use escapement_task_files::tasks::ManualStart;
 
 use super::TaskService;
 use super::hosts::{described, listed};
-use crate::TaskView;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
+use crate::tasks::view::TaskView;
 
 /// The hosts that a task selects.
 struct Candidates {

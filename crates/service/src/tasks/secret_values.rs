@@ -28,8 +28,7 @@ use escapement_security::{Vault, VaultError};
 use super::TaskService;
 use crate::context::caller::{Caller, fingerprint};
 use crate::context::error::ServiceError;
-use crate::secret_source;
-use crate::tasks::secrets::service::place;
+use crate::tasks::secrets::service::{place, secret_source};
 
 /// The names of the tenants' keys begin with this. No user can refer to such a name, or choose one.
 pub(crate) const KEY_PREFIX: &str = "parameters:";

@@ -4,12 +4,12 @@ pub mod agents;
 pub mod callbacks;
 pub mod exchange;
 mod hand_backs;
-pub(crate) mod id_tokens;
+pub mod id_tokens;
 pub mod input;
 pub mod leasing;
 pub mod limits;
 pub mod output;
-pub(crate) mod service;
+pub mod service;
 
 crate::context::feature::feature_service! {
     /// Workers, and the leases and callbacks of external ones.

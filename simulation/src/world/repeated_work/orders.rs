@@ -7,11 +7,12 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_formats::json::{self, Node, read};
 use escapement_service::monitoring::monitors::PingReport;
+use escapement_service::monitoring::monitors::pings::Signal;
 use escapement_service::runs::dates::RerunRequest;
 use escapement_service::runs::executions::corrections::RetryCorrection;
 use escapement_service::runs::workflows::publication_input::Publication;
 use escapement_service::tasks::schedules::occurrence_input::{BackfillRange, RangeEnd};
-use escapement_service::{Caller, Service, ServiceError, Signal};
+use escapement_service::{Caller, Service, ServiceError};
 use escapement_task_files::tasks::ValidatedTask;
 
 use super::tasks::{EVENT, SHOP, Tasks};

@@ -5,7 +5,7 @@ use actix_web::http::header::LOCATION;
 use escapement_formats::json::ValidationError;
 use escapement_responses::List;
 use escapement_responses::access::{ApiKey, NewApiKey};
-use escapement_service::OwnedTasks;
+use escapement_service::admin::access::api_keys::OwnedTasks;
 use escapement_service::admin::access::input::{
     KeysToConfirm, WantedApiKey, WantedRotation, api_key, keys_to_confirm, rotation,
 };

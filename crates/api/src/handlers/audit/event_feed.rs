@@ -5,8 +5,8 @@ use actix_web::{Error, HttpResponse};
 use escapement_audit::json::AuditEvent;
 use escapement_domain::messages::record::Record;
 use escapement_responses::audit::event::{Event, ServerSentEvent};
+use escapement_service::insight::audit::event_feed::{EventFeed, FeedFilter};
 use escapement_service::tasks::redaction::conceal_event;
-use escapement_service::{EventFeed, FeedFilter};
 use futures::stream;
 
 use crate::problem::Problem;

@@ -5,8 +5,8 @@ use escapement_domain::placement::ConcurrencyLimit;
 use escapement_formats::json::read;
 use escapement_responses::List;
 use escapement_responses::limits::gate::{Limit, Pool, PoolCapacity};
-use escapement_service::GateKind;
 use escapement_service::workers::limits::gate_input::{LimitCapacity, limit, pool};
+use escapement_service::workers::limits::gates::GateKind;
 use escapement_service::workers::limits::pools::pool_definition;
 
 use crate::cursor::Listing;

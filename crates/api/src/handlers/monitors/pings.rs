@@ -9,10 +9,11 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::ACCESS_CONTROL_ALLOW_ORIGIN;
 use actix_web::web::Payload;
 use escapement_domain::base::identifier::TaskId;
+use escapement_service::ServiceError;
+use escapement_service::monitoring::monitors::pings::Signal;
 use escapement_service::monitoring::monitors::{
     PING_BODY_BYTES_MAX, PingReport, TENANT_KEY_LENGTH, ping_caller,
 };
-use escapement_service::{ServiceError, Signal};
 
 use super::{HandlerResult, body, ping_keys};
 use crate::middleware::entry::VerbatimError;

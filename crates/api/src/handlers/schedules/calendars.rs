@@ -4,8 +4,9 @@ use actix_web::HttpResponse;
 use escapement_responses::List;
 use escapement_responses::holds::CalendarState;
 use escapement_responses::schedules::calendar::Calendar;
+use escapement_service::Caller;
 use escapement_service::tasks::schedules::calendar_input::{CalendarBody, calendar};
-use escapement_service::{CalendarView, Caller};
+use escapement_service::tasks::schedules::calendars::CalendarView;
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};

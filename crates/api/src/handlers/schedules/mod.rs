@@ -7,7 +7,7 @@ use actix_web::HttpResponse;
 use escapement_domain::base::timestamp::Span;
 use escapement_formats::duration;
 use escapement_responses::schedules::forecast::LoadForecast;
-use escapement_service::ForecastQuery;
+use escapement_service::tasks::schedules::forecast::ForecastQuery;
 
 use crate::openapi::parameters::ReadConsistency;
 use crate::problem::Problem;

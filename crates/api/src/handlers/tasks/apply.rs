@@ -4,7 +4,8 @@ use actix_web::HttpResponse;
 use escapement_domain::base::limits::BULK_TASKS_MAX;
 use escapement_domain::messages::response::Rejection;
 use escapement_responses::tasks::apply::TaskChangesResult;
-use escapement_service::{TaskChangeError, TaskChanges};
+use escapement_service::tasks::apply::TaskChanges;
+use escapement_service::tasks::batch::TaskChangeError;
 
 use super::{HandlerResult, batch};
 use crate::openapi::parameters::IdempotencyKey;

@@ -4,7 +4,8 @@ use actix_web::HttpResponse;
 use escapement_domain::base::limits::BULK_TASKS_MAX;
 use escapement_formats::json::{Node, ValidationError, ValidationErrors};
 use escapement_responses::tasks::bulk::{BulkItemResult, BulkResult};
-use escapement_service::{BulkOutcome, ServiceError};
+use escapement_service::ServiceError;
+use escapement_service::tasks::bulk::BulkOutcome;
 use escapement_task_files::tasks::TaskDefinition;
 use tokio::task::yield_now;
 

@@ -24,10 +24,12 @@ use escapement_responses::holds::TaskHold;
 use escapement_responses::schedules::explanation::{Explanation, Fires};
 use escapement_responses::tasks::task::{Task, UpcomingFire};
 use escapement_responses::workers::StartedExecutions;
+use escapement_service::Caller;
 use escapement_service::tasks::Occasion;
+use escapement_service::tasks::listing::TaskFilter;
 use escapement_service::tasks::redaction::conceal_event;
 use escapement_service::tasks::schedules::occurrence_input::{PauseBody, pause_request};
-use escapement_service::{Caller, TaskFilter, TaskState, TaskView};
+use escapement_service::tasks::view::{TaskState, TaskView};
 use escapement_task_files::tasks::{self, BulkRunRequest, RunRequest, State, TaskDefinition};
 
 use super::executions::summarized_response;

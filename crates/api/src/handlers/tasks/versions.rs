@@ -5,8 +5,9 @@ use escapement_formats::json;
 use escapement_responses::List;
 use escapement_responses::tasks::task::Task;
 use escapement_responses::tasks::version::{Rollback, TaskVersion};
+use escapement_service::Caller;
 use escapement_service::tasks::Occasion;
-use escapement_service::{Caller, DefinitionVersion};
+use escapement_service::tasks::versions::DefinitionVersion;
 use escapement_task_files::tasks::definition_json;
 
 use super::{HandlerResult, expected_version, task_response};

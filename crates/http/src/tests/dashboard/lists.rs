@@ -3,7 +3,7 @@
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
-use escapement_service::TaskFilter;
+use escapement_service::tasks::listing::TaskFilter;
 use escapement_service::tasks::survey::TaskOrder;
 use escapement_service::testing::caller;
 use serde_json::json;

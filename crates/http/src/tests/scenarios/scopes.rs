@@ -3,7 +3,7 @@
 use escapement_actors::dispatcher::order_of;
 use escapement_actors::ports::AttemptOrder;
 use escapement_security::CustomRoles;
-use escapement_service::secret_guard;
+use escapement_service::tasks::secrets::scopes::secret_guard;
 
 use super::*;
 use crate::tests::RESOURCES;

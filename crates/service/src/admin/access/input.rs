@@ -14,8 +14,8 @@ use escapement_security::{CustomRoles, Role, SUBJECT_BYTES_MAX};
 use escapement_task_files::tasks::{check_name, labels};
 use utoipa::ToSchema;
 
-use crate as service;
-use crate::SecretChange;
+use super::api_keys::{ApiKeyInput, RotationInput};
+use crate::tasks::secrets::service::SecretChange;
 use crate::workers::limits::gate_input::queue;
 
 /// Maximum lifetime of an API key.
@@ -195,7 +195,7 @@ fn owners(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<Arc<st
 ///
 /// # Errors
 /// All validation errors, at least one.
-pub fn api_key(node: Node<'_>, custom: &CustomRoles) -> Result<service::ApiKeyInput, Vec<ValidationError>> {
+pub fn api_key(node: Node<'_>, custom: &CustomRoles) -> Result<ApiKeyInput, Vec<ValidationError>> {
     let body = read::document(node, |field, errors| WantedApiKey::read(field, custom, errors))?;
     let limits = KeyLimits {
         queues: body.queues,
@@ -203,12 +203,7 @@ pub fn api_key(node: Node<'_>, custom: &CustomRoles) -> Result<service::ApiKeyIn
         calls: body.calls,
         host_labels: key_labels(&body.host_labels),
     };
-    Ok(service::ApiKeyInput {
-        name: body.name.into(),
-        roles: body.roles,
-        expires_in: body.expires_in,
-        limits,
-    })
+    Ok(ApiKeyInput { name: body.name.into(), roles: body.roles, expires_in: body.expires_in, limits })
 }
 
 /// Parses a token revocation: its `jti` and expiry.
@@ -223,9 +218,9 @@ pub fn token_to_revoke(node: Node<'_>) -> Result<(String, Option<Timestamp>), Ve
 ///
 /// # Errors
 /// All validation errors, at least one.
-pub fn rotation(node: Option<Node<'_>>) -> Result<service::RotationInput, Vec<ValidationError>> {
+pub fn rotation(node: Option<Node<'_>>) -> Result<RotationInput, Vec<ValidationError>> {
     let body = node.map(|node| read::document(node, WantedRotation::read)).transpose()?;
-    Ok(service::RotationInput {
+    Ok(RotationInput {
         overlap: body.as_ref().and_then(|body| body.overlap).unwrap_or(KEY_OVERLAP_DEFAULT),
         expires_in: body.and_then(|body| body.expires_in),
     })

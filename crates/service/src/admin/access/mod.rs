@@ -1,18 +1,18 @@
 //! API keys, grants, revoked tokens, disabled users and tenants.
 
-pub(crate) mod api_keys;
+pub mod api_keys;
 pub(crate) mod approvers;
 pub(crate) mod builtin_rights;
 pub mod grants;
 pub mod input;
 pub(crate) mod owner_grant;
-pub(crate) mod revoked_tokens;
+pub mod revoked_tokens;
 mod scope;
 mod sessions;
 pub(crate) mod steps;
 pub mod task_rights;
 pub(crate) mod tenants;
-pub(crate) mod users;
+pub mod users;
 pub(crate) mod visibility;
 
 pub use self::scope::ScopedNames;

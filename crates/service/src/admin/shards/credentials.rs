@@ -281,7 +281,7 @@ impl<'a> ShardService<'a> {
         Ok(owner)
     }
 
-    /// As [`CallbackRouter::say`](crate::CallbackRouter::say), also for an attempt that another shard started. The
+    /// As [`CallbackRouter::say`](crate::workers::callbacks::CallbackRouter::say), also for an attempt that another shard started. The
     /// node in its token is then one of that shard.
     pub(crate) async fn pass_callback(
         self,

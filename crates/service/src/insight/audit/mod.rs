@@ -1,11 +1,11 @@
 //! The audit log: events, hash chains and legal holds.
 
-pub(crate) mod activities;
-pub(crate) mod event_feed;
+pub mod activities;
+pub mod event_feed;
 pub(crate) mod event_tail;
 pub(crate) mod events;
 pub mod legal_hold_input;
-pub(crate) mod legal_holds;
+pub mod legal_holds;
 pub mod service;
 pub mod task_names;
 

@@ -322,7 +322,7 @@ fn format_duration(millis: Option<u64>) -> String {
 /// The compliance sections: headings and their lines.
 fn findings(compliance: &Compliance) -> Vec<(&'static str, Vec<String>)> {
     let Compliance { keys, deeds: actions, fires, chain } = compliance;
-    let key = |key: &crate::ApiKeyView| {
+    let key = |key: &crate::admin::access::api_keys::ApiKeyView| {
         let roles: Vec<&str> = key.roles.iter().map(|role| &**role).collect();
         let used = key.last_used_at.map_or("never used".into(), |at| format!("last used {at}"));
         format!("API key {}: {}; {used}", key.name, roles.join(", "))

@@ -8,7 +8,7 @@ pub(crate) mod current;
 mod disk_forecast;
 mod disk_writers;
 mod disks;
-pub(crate) mod evaluation;
+pub mod evaluation;
 mod host_rule;
 pub mod input;
 mod result_history;
@@ -18,7 +18,7 @@ mod result_rule;
 mod result_tests;
 mod result_watch;
 mod rule;
-pub(crate) mod service;
+pub mod service;
 #[cfg(test)]
 mod tests;
 mod thresholds;

@@ -2,7 +2,7 @@
 
 mod keys;
 mod overview;
-pub(crate) mod pings;
+pub mod pings;
 mod queued_pings;
 mod tail;
 mod views;

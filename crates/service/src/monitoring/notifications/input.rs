@@ -12,8 +12,8 @@ use utoipa::ToSchema;
 
 use super::rule::APPROVAL_REQUESTED;
 use super::{Channel, Routing, Rule, is_address, notifiable_events};
-use crate::NotificationInput;
 use crate::monitoring::notifications;
+use crate::monitoring::notifications::service::NotificationInput;
 use crate::workers::limits::gate_input;
 
 /// Response fields that are ignored when a client sends them back.

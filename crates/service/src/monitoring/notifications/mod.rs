@@ -26,7 +26,7 @@ mod payload;
 mod reasons;
 mod rule;
 mod sending;
-pub(crate) mod service;
+pub mod service;
 mod signals;
 mod test_messages;
 pub(crate) mod undecryptable_channels;

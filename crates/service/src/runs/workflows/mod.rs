@@ -8,7 +8,7 @@ pub mod host_grid;
 pub mod later_runs;
 mod member_retries;
 pub mod publication_input;
-pub(crate) mod publications;
+pub mod publications;
 mod redefined_runs;
 mod rollout_retries;
 pub mod runs;

@@ -8,10 +8,10 @@ use escapement_domain::executions::state::Status;
 use escapement_security::Permission;
 
 use super::AgentService;
-use crate::TaskFilter;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::{AttemptWorker, ExecutionPage, ExecutionQuery, ExecutionRow};
+use crate::tasks::listing::TaskFilter;
 
 /// Scans of the history in one request. Each reads up to 20,000 executions.
 const SCANS_MAX: usize = 5;

@@ -16,10 +16,10 @@ use escapement_domain::tasks::scheduling_rules::Requirement;
 use escapement_security::Permission;
 
 use super::LimitService;
-use crate::ExternalWorkerView;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::ExecutionRow;
+use crate::workers::service::ExternalWorkerView;
 
 /// Executions listed for each worker of a queue.
 const HELD_SHOWN_MAX: usize = 3;

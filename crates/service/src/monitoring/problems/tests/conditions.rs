@@ -6,7 +6,7 @@ use escapement_domain::monitoring::notification::NotificationRequest;
 use escapement_domain::tenants::memory::{MemoryRequest, MemorySettings};
 
 use super::*;
-use crate::ApiKeyInput;
+use crate::admin::access::api_keys::ApiKeyInput;
 use crate::monitoring::alerts::input::alert_rule;
 use crate::monitoring::notifications::input::notification;
 use crate::tasks::schedules::calendar_input::calendar;

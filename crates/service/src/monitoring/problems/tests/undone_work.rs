@@ -1,7 +1,7 @@
 //! Work that was not done, and tasks that can no longer run.
 
 use super::*;
-use crate::ApiKeyInput;
+use crate::admin::access::api_keys::ApiKeyInput;
 
 #[actix_web::test]
 async fn a_missing_run_stays_listed_for_a_week_although_the_next_one_succeeds() {
@@ -170,7 +170,10 @@ async fn a_run_that_is_cancelled_because_its_owners_key_was_revoked_stays_listed
         .await;
     let run = scene.run(task).await;
 
-    access.revoke_api_key(&scene.ada, "ci", crate::OwnedTasks::Stop).await.expect("revoked");
+    access
+        .revoke_api_key(&scene.ada, "ci", crate::admin::access::api_keys::OwnedTasks::Stop)
+        .await
+        .expect("revoked");
     scene.join("web-1").await;
     assert_eq!(scene.summary().await, ["blocked deploy", "(cancelled deploy)"]);
     assert_eq!(scene.problem(ProblemKind::Cancelled).await.execution, Some(run));

@@ -13,8 +13,9 @@ use escapement_domain::state::ClusterState;
 use escapement_security::{Reference, references};
 
 use crate::tasks::redaction::texts_with_secrets;
+use crate::tasks::secrets::scopes::secret_guard;
+use crate::tasks::secrets::service::secret_source;
 use crate::workers::agents::AgentService;
-use crate::{secret_guard, secret_source};
 
 /// Bytes of one encoded order.
 const ORDER_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
