@@ -161,10 +161,6 @@ fn an_apply_that_cannot_be_atomic_runs_in_several_steps() {
         assert!(done.err.contains("in several steps") && done.err.contains(why), "{}", done.err);
         assert_eq!(names(api).len(), count);
     };
-    let variables = vec![("ESCAPEMENT__STORAGE__FORMAT", "13")];
-    let pinned = Cluster::start_with(1, Settings { variables, ..Settings::default() });
-    check(&pinned.any(), &file(&[("a", &[]), ("b", &["a"])]), 2, "older format");
-
     let cluster = Cluster::start(1);
     let api = cluster.any();
     let large =

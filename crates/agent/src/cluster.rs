@@ -4,7 +4,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use escapement_actors::agent::{Cluster, SyncError};
@@ -14,7 +13,6 @@ use escapement_client::failure::{Failure, with_causes};
 use escapement_client::members::{KnownMembers, MEMBERS_HEADER};
 use escapement_client::problem::{self, Subcode};
 use escapement_domain::encoding::codec;
-use escapement_domain::hosts::AgentEnd;
 use escapement_domain::hosts::protocol::{MESSAGE_BYTES_MAX, SyncRequest, SyncResponse};
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::agent_credentials::AgentKey;
@@ -49,8 +47,6 @@ const MEMBERS_FILE: &str = "members.json";
 /// The nodes that an agent was given, and those that it has learned.
 pub(crate) struct Nodes {
     endpoints: Mutex<(Client, Rotation)>,
-    /// The turn in which the node could not read a request with an instance. Its upgrade ends the turn.
-    older_node: AtomicUsize,
     /// The end of the [`BUSY_PERIOD`].
     busy_until: Mutex<Duration>,
     /// Signalled when the [authorities](Self::authorities) may have changed.
@@ -127,12 +123,7 @@ impl Nodes {
         let known = KnownMembers::load(data.join(MEMBERS_FILE), addresses, ca_file.is_some());
         let rotation = Rotation::new(known, usize::from(SystemEntropy.bits() as u16));
         let endpoints = Mutex::new((client, rotation));
-        Ok(Self {
-            endpoints,
-            older_node: AtomicUsize::new(usize::MAX),
-            busy_until: Mutex::default(),
-            addresses_changed: Notify::new(),
-        })
+        Ok(Self { endpoints, busy_until: Mutex::default(), addresses_changed: Notify::new() })
     }
 
     /// Uses the addresses and certificates of `other` from the next request on.
@@ -144,7 +135,6 @@ impl Nodes {
             rotation.current = endpoints.1.current.clone();
         }
         *endpoints = (client, rotation);
-        self.older_node.store(usize::MAX, Ordering::Relaxed);
         self.addresses_changed.notify_one();
     }
 
@@ -311,29 +301,8 @@ impl HttpCluster {
         self.nodes.send(&["sync"], build).await
     }
 
-    /// Sends a request in the newest form that the node of this turn reads.
-    async fn post_readable(&self, request: &SyncRequest, turn: usize) -> Result<Response, RequestError> {
-        if self.nodes.older_node.load(Ordering::Relaxed) != turn {
-            match self.post(codec::encode(request)).await {
-                Err(RequestError::Refused { subcode: Some(Subcode::UnknownFormat), .. }) => {
-                    self.nodes.older_node.store(turn, Ordering::Relaxed);
-                }
-                sent => return sent,
-            }
-        }
-
-        let SyncRequest { report, attempts, wait, loans, sent_at, .. } = request.clone();
-        let mut older = SyncRequest::new(report, attempts, wait, loans, sent_at);
-        for (end, _) in older.attempts.iter_mut().filter_map(|attempt| attempt.end.as_mut()) {
-            if let AgentEnd::Finished(result) = end {
-                result.artifacts.retain(|artifact| artifact.link.is_none());
-            }
-        }
-        self.post(codec::encode(&older)).await
-    }
-
-    async fn send(&self, request: &SyncRequest, turn: usize) -> Result<SyncResponse, SyncError> {
-        let response = self.post_readable(request, turn).await.map_err(|error| match error {
+    async fn send(&self, request: &SyncRequest) -> Result<SyncResponse, SyncError> {
+        let response = self.post(codec::encode(request)).await.map_err(|error| match error {
             RequestError::Refused { status: StatusCode::UNAUTHORIZED, reason, .. } => {
                 SyncError::Rejected(reason)
             }
@@ -356,7 +325,7 @@ impl Cluster for HttpCluster {
             let uploads = request.attempts.iter().any(|it| !it.output.is_empty() || !it.artifacts.is_empty());
             let response = tokio::select! {
                 biased;
-                response = this.send(&request, turn) => response,
+                response = this.send(&request) => response,
                 error = this.nodes.until_frozen(), if !uploads => Err(error),
             };
             if response.as_ref().is_ok_and(|response| !response.attempts.is_empty()) {

@@ -22,8 +22,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Deserialize)]
 struct Inputs {
     items: Vec<Input>,
-    /// Older nodes send none.
-    #[serde(default)]
     links: std::collections::BTreeMap<String, String>,
 }
 

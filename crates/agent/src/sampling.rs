@@ -14,7 +14,7 @@ use super::memory::memory_available;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 1024;
-/// The pause after a refusal, which a node of an earlier release logs.
+/// The pause after a refusal, which the node logs.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Samples this host on a thread, because its disk may hang. The thread ends with the receiver.

@@ -227,11 +227,6 @@ async fn export(
     Ok(())
 }
 
-/// A node of an earlier release has no full names.
-fn shown(name: &str, full_name: &str) -> String {
-    if full_name.is_empty() { name } else { full_name }.to_owned()
-}
-
 /// Resolves an execution id, or a task to its latest run.
 async fn execution_of(named: &TaskRef, client: &Client) -> Result<String, Failure> {
     if let Some(id) = execution_instead_of_task(named, client).await? {
@@ -285,7 +280,7 @@ fn cases_table(cases: &[TestCase], quarantined: &[String]) -> Table {
     for case in cases {
         let cells = [
             case.status.to_string(),
-            shown(&case.name, &case.full_name) + quarantine_mark(quarantined.contains(&case.full_name)),
+            case.full_name.clone() + quarantine_mark(quarantined.contains(&case.full_name)),
             case.attempts.to_string(),
             duration(case),
         ];
@@ -336,7 +331,7 @@ fn flaky_table(found: &FlakyTests, zone: Zone) -> Table {
         .narrowing(&[Narrow::Below("MESSAGE"), Narrow::NoYear("LAST")]);
     for case in &found.items {
         table.row([
-            shown(&case.name, &case.full_name),
+            case.full_name.clone(),
             case.flaky.to_string(),
             case.failed.to_string(),
             case.results.to_string(),

@@ -1,14 +1,15 @@
-"""Older nodes and lost responses, played by a scripted server."""
+"""Limited API keys and lost responses, played by a scripted server."""
 
 import json
 
 import pytest
 
-from escapement import App, JobFailed
+from escapement import App
 from escapement._worker.channel import Channel
 from escapement._worker.sidecar import Sidecar, _batch
 
-NOT_FOUND = (404, {"code": "not_found", "detail": "no such route"})
+NOT_FOUND = (404, {"code": "not_found", "detail": "no such execution"})
+FORBIDDEN = (403, {"code": "forbidden", "detail": "the API key is limited"})
 INVALID = (422, {"code": "invalid", "detail": "unknown"})
 SUCCEEDED = {"outcome": "succeeded", "result": 1}
 
@@ -17,13 +18,12 @@ def execution(status, result=None):
     return 200, {"id": "e", "status": status, "result": result, "error": None, "reason": None, "attempts": []}
 
 
-def test_an_older_node_gets_single_starts_and_polls(server):
-    task = App("old", address=server.url, token="t").task(name="job")(lambda ctx: None)
-    server.responses += [(200, {"id": "t"}), NOT_FOUND, execution("queued"), execution("skipped")]
-    with pytest.raises(JobFailed, match="skipped") as failed:
-        task.run_many([{}, {}])
-    server.responses += [INVALID, execution("running"), execution("succeeded", 3)]
-    assert [job.result() for job in failed.value.started] == [3]
+def test_a_limited_key_gets_single_starts(server):
+    task = App("limited", address=server.url, token="t").task(name="job")(lambda ctx: None)
+    server.responses += [(200, {"id": "t"}), FORBIDDEN, execution("queued"), execution("queued")]
+    first, _ = task.run_many([{}, {}])
+    server.responses += [execution("running"), execution("succeeded", 3)]
+    assert first.result() == 3
 
 
 class Worker:
@@ -81,40 +81,26 @@ def test_an_exchange_is_repeated_unchanged_and_output_is_sent_again_to_a_node_th
     assert worker.lease.is_released
 
 
-def test_an_older_node_gets_output_and_then_the_completion(server):
+def test_a_limited_key_sends_output_and_then_the_completion(server):
     worker = Worker(server)
     worker.lease.output.append("stdout", "a")
-    worker.report(NOT_FOUND, (200, {"stored": 1}))
+    worker.report(FORBIDDEN, (200, {"stored": 1}))
     worker.lease.finish(SUCCEEDED)
     _, (_, completion) = worker.report((200, {"stored": 1}), (200, {}))
     assert completion == SUCCEEDED | {"lease_token": "1"} and worker.lease.is_released
 
 
-def test_a_job_that_an_older_node_cannot_take_back_runs_or_is_left_to_expire(server):
+def test_a_job_that_arrives_during_a_drain_is_handed_back(server):
     worker = Worker(server, is_draining=True)
-    _, (_, completion) = worker.report(NOT_FOUND, INVALID)
-    assert completion["outcome"] == "not_started" and worker.lease.has_started
-    worker.lease.finish({"outcome": "interrupted"})
-    worker.report(INVALID)
-    assert worker.lease.is_released
+    [(_, request)] = worker.report(receipt(completed=True))
+    assert request["reports"][0]["completion"]["outcome"] == "not_started" and not worker.lease.has_started
 
 
-def test_an_older_node_takes_a_job_back_without_the_reason(server):
-    worker = Worker(server)
-    worker.lease.finish({"outcome": "not_started", "error": "no parameter `cents`"})
-    worker.report(NOT_FOUND, INVALID)
-    [(_, completion)] = worker.report((200, {}))
-    assert completion == {"outcome": "not_started", "lease_token": "1"} and worker.lease.is_released
-
-
-def test_a_retry_that_an_older_node_leases_too_early_is_handed_back(server):
+def test_a_retry_that_is_leased_while_its_earlier_attempt_runs_is_handed_back(server):
     worker = Worker(server)
     worker.sidecar.slots = 2
     retry = worker.accept("e")
     assert (retry.has_started, retry.completion["outcome"]) == (False, "not_started")
-    worker.lease = retry
-    worker.report(NOT_FOUND, INVALID)
-    assert not retry.has_started
 
 
 def test_a_prefetched_job_takes_the_next_free_slot_or_is_handed_back(server, monkeypatch):
@@ -153,13 +139,5 @@ def test_a_refused_upload_keeps_the_failure_of_the_job(server):
     worker.upload(NOT_FOUND)
     [(_, request)] = worker.report(receipt(completed=True))
     completion = request["reports"][0]["completion"]
-    assert completion["error"].startswith("xxx") and completion["error"].endswith("no such route")
+    assert completion["error"].startswith("xxx") and completion["error"].endswith("no such execution")
     assert (len(completion["error"]), completion["failed_items"]) == (4096, [1])
-
-
-def test_a_permanent_failure_is_an_ordinary_one_on_an_older_node(server):
-    worker = Worker(server)
-    worker.lease.finish({"outcome": "failed", "error": "no", "failure": {"class": "permanent"}, "retry_after": None})
-    worker.report(NOT_FOUND, INVALID)
-    [(_, completion)] = worker.report((200, {}))
-    assert (completion["error"], completion["failure"], worker.lease.is_released) == ("no", None, True)

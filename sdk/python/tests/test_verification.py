@@ -38,10 +38,8 @@ def test_a_notification_is_valid_only_unchanged_and_fresh(client, server, secret
     client.delete_notification("signed")
     headers, body = server.requests.get(timeout=SECONDS_MAX)
     assert verify_notification(body, headers, secret)["source"] == "/tenants/acme/notifications/signed"
-    signatures = headers["webhook-signature"].split()
-    assert len(signatures) == (2 if secret == UNPADDED else 1)
-    for signature in signatures:
-        assert verify_notification(body, {**headers, "webhook-signature": f"v1,other {signature}"}, secret)
+    signatures = f"v1,other {headers['webhook-signature']}"
+    assert verify_notification(body, {**headers, "webhook-signature": signatures}, secret)
     for arguments in ((body + b" ", headers, secret), (body, headers, "another"), (body, {}, secret)):
         with pytest.raises(VerificationError):
             verify_notification(*arguments)

@@ -61,19 +61,12 @@ export async function waitForResult<Result>(
 ): Promise<Result> {
   rejectUnknown(rest);
   const deadline = performance.now() + (timeout === undefined ? Infinity : durationMs("timeout", timeout));
-  let canWait = true;
   for (let interval = POLL_INTERVAL_MS_MIN; ; interval = Math.min(interval * 2, POLL_INTERVAL_MS_MAX)) {
     const sentAt = performance.now();
     // The node must respond before the client takes it for hanging.
     const waitMs = Math.ceil(Math.min(deadline - sentAt, timeoutMs / 2, WAIT_MS_MAX));
-    const query: { wait?: string } = canWait && waitMs > 0 ? { wait: `${waitMs}ms` } : {};
-    const call = client.GET("/api/executions/{id}", { params: { path: { id }, query } });
-    // An older node refuses the parameter.
-    if (query.wait && [400, 422].includes((await call).response.status)) {
-      canWait = false;
-      continue;
-    }
-    const execution = await unwrap(call);
+    const query: { wait?: string } = waitMs > 0 ? { wait: `${waitMs}ms` } : {};
+    const execution = await unwrap(client.GET("/api/executions/{id}", { params: { path: { id }, query } }));
     if (execution.status === "succeeded") return execution.result as Result;
     if (!OPEN.includes(execution.status)) throw new JobFailedError(execution);
     if (performance.now() >= deadline) throw new ResultTimeoutError(execution);

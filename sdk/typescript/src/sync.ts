@@ -50,7 +50,7 @@ export async function sync(
   }
   const created = tasks.filter(({ name }) => !existing.some((task) => task.name === name));
   const losses = await lossesOf(client, obsolete, created);
-  // An older node refuses the field `force`.
+  // A node of 0.5.0 refuses the field `force`.
   const body = { tasks, delete: obsolete.map((task) => task.id), ...(force && { force }) };
   const call = client.POST("/api/scheduled-tasks/apply", { params: { query: { dry_run: dryRun } }, body });
   const applied = await unwrap(call).catch((error: unknown) => {

@@ -1,6 +1,6 @@
 // The handle of a declared task: its timers and manual starts.
 import { paginate, unwrap, type Schemas } from "./client.js";
-import { ApiError, JobFailedError } from "./errors.js";
+import { ApiError } from "./errors.js";
 import type { Hooks } from "./hooks.js";
 import { rejectUnknown } from "./options.js";
 import type { TaskParameters } from "./parameters.js";
@@ -157,10 +157,7 @@ export class Task<
     const { key, delay, priority, headers, overrideCalendar, ...write } = options;
     const { parameters } = await this.#runBody(values, write);
     const body = { parameters, key, delay, priority, headers, override_calendar: overrideCalendar };
-    const execution = await this.#enqueue([body], () => this.#runOne(body, write));
-    // An older node responds to a skipped start with a success.
-    if (execution.status === "skipped") throw new JobFailedError(execution);
-    return execution;
+    return this.#enqueue([body], () => this.#runOne(body, write));
   }
 
   /** Calls `send` inside the middleware, after adding its headers to the bodies. */
@@ -171,7 +168,6 @@ export class Task<
         const headers = { ...request.headers, ...body.headers };
         const invalid = Object.entries(headers).find(([, value]) => typeof value !== "string");
         if (invalid) throw new TypeError(`${this.name}: the header ${invalid[0]} must be a string`);
-        // An older node refuses the field.
         body.headers = Object.keys(headers).length > 0 ? headers : undefined;
       }
       return send();
@@ -212,8 +208,6 @@ export class Task<
       started?.ids.forEach((id, index) => jobs.push(this.#job(id, started.joined?.[index])));
       for (const body of started ? [] : runs) {
         const execution = await this.#runOne(body, nextKey());
-        // An older node skips starts when its queue is full, and still responds with a success.
-        if (execution.status === "skipped") throw new JobFailedError(execution);
         jobs.push(this.#job(execution.id, execution.joined ?? false));
       }
     }
@@ -285,9 +279,9 @@ export class Task<
   }
 }
 
-/** Single starts may work with an older node or format, a limited API key, or a very large task. */
+/** Single starts may work with a limited API key or a very large task. */
 function isBulkUnsupported({ status, code = "", problem }: ApiError): boolean {
-  if (status !== 422) return [403, 404, 405].includes(status);
+  if (status !== 422) return status === 403;
   return !FINAL_CODES.includes(code) && !problem.errors?.some(({ pointer }) => pointer.startsWith("/runs"));
 }
 

@@ -102,8 +102,8 @@ export function verifyNotification(
   headers: Headers | Record<string, string | string[] | undefined>,
   secret: string,
 ): NotificationEvent {
-  const keys = signingKeys(secret);
-  if (keys.some((key) => key.length === 0)) throw new TypeError("secret is required");
+  const key = signingKey(secret);
+  if (key.length === 0) throw new TypeError("secret is required");
   if (typeof body !== "string" && !(body instanceof Uint8Array)) throw new TypeError("body must be the unparsed body");
   const entries = headers instanceof Headers ? [...headers] : Object.entries(headers);
   const header = (name: string) => {
@@ -114,11 +114,8 @@ export function verifyNotification(
   const timestamp = header("webhook-timestamp");
   const prefix = `${header("webhook-id")}.${timestamp}.`;
   const signatures = header("webhook-signature").split(" ").map((signature) => Buffer.from(signature));
-  const isSignedWith = (key: Buffer) => {
-    const expected = Buffer.from(`v1,${createHmac("sha256", key).update(prefix).update(body).digest("base64")}`);
-    return signatures.some((signature) => signature.length === expected.length && timingSafeEqual(signature, expected));
-  };
-  if (!keys.some(isSignedWith)) {
+  const expected = Buffer.from(`v1,${createHmac("sha256", key).update(prefix).update(body).digest("base64")}`);
+  if (!signatures.some((signature) => signature.length === expected.length && timingSafeEqual(signature, expected))) {
     throw new VerificationError("webhook-signature does not match the body and the secret");
   }
   const isRecent = Math.abs(Date.now() / 1_000 - Number(timestamp)) <= SIGNATURE_TOLERANCE_SECONDS;
@@ -126,11 +123,10 @@ export function verifyNotification(
   return JSON.parse(Buffer.from(body).toString()) as NotificationEvent;
 }
 
-/** A secret in unpadded Base64 has two keys, because older nodes sign with its raw text. */
-function signingKeys(secret = ""): Buffer[] {
+/** Like the node: Base64 is decoded, with or without padding, and other text is used as it is. */
+function signingKey(secret = ""): Buffer {
   const encoded = secret.replace(/^whsec_/, "");
   const decoded = Buffer.from(encoded, "base64");
   const canonical = decoded.toString("base64");
-  if (canonical === encoded) return [decoded];
-  return canonical.replace(/=+$/, "") === encoded ? [decoded, Buffer.from(secret)] : [Buffer.from(secret)];
+  return [canonical, canonical.replace(/=+$/, "")].includes(encoded) ? decoded : Buffer.from(secret);
 }

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { it } from "node:test";
 import { App, unwrap, type Context } from "@escapement/sdk";
 import { testContext } from "@escapement/sdk/testing";
-import { client, ended, logs, lossyProxy, noop, olderNode, startWorker } from "./harness.js";
+import { client, ended, limitingProxy, logs, lossyProxy, noop, startWorker } from "./harness.js";
 
 const RETRY = { retry: { max_attempts: 2, initial_delay: "100ms" } };
 /** Larger than a JSON request may be. */
@@ -72,12 +72,12 @@ export function fileTests() {
   });
 
   it("a refused upload fails the attempt, and keeps the job's own error", async (t) => {
-    const app = new App("suites-older", { address: await olderNode(t) });
+    const app = new App("suites-limited", { address: await limitingProxy(t) });
     const [returns, throws] = [app.task("returns", {}, suite), app.task("throws", {}, throwingSuite)];
     await app.sync();
     startWorker(t, app, { onWarning: noop });
-    assert.match(`${(await ended(await returns.run({}))).error}`, /^the job's files were not stored.*404/);
-    assert.match(`${(await ended(await throws.run({}))).error}`, /the suite failed; the job's files were not stored.*404/);
+    assert.match(`${(await ended(await returns.run({}))).error}`, /^the job's files were not stored.*403/);
+    assert.match(`${(await ended(await throws.run({}))).error}`, /the suite failed; the job's files were not stored.*403/);
   });
 
   it("names and limits are checked when a file is added", () => {

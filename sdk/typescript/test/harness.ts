@@ -95,11 +95,10 @@ export function lossyProxy(t: TestContext, isLost: (path: string, body: string) 
   });
 }
 
-/** Forwards requests to the cluster, but refuses those that the last release does not know. */
-export function olderNode(t: TestContext): Promise<string> {
+/** Forwards requests to the cluster, but forbids batches and files, as for an API key that is limited to other calls. */
+export function limitingProxy(t: TestContext): Promise<string> {
   return serve(t, async (request, response, body) => {
-    if (/\/(exchange|runs|complete-with-files)$/.test(request.url ?? "")) return response.writeHead(404).end("{}");
-    if (/[?&]wait=|"(interrupted|not_started|permanent)"/.test(request.url + body)) return response.writeHead(422).end("{}");
+    if (/\/(exchange|runs|complete-with-files)$/.test(request.url ?? "")) return response.writeHead(403).end("{}");
     return (await forward(request, body))(response);
   });
 }

@@ -3,7 +3,7 @@ import { it } from "node:test";
 import { App, JobFailure, unwrap } from "@escapement/sdk";
 import { TestCluster } from "@escapement/sdk/testing";
 import { z } from "zod";
-import { cancel, client, noop, olderNode, read, startWorker } from "./harness.js";
+import { cancel, client, limitingProxy, noop, read, startWorker } from "./harness.js";
 
 export function resultTests() {
   it("the client's middleware sees a start", async () => {
@@ -30,9 +30,9 @@ export function resultTests() {
     });
   }
 
-  for (const node of ["current", "older"]) {
-    it(`results and failures are awaited through a node that is ${node}`, async (t) => {
-      const app = new App(`results-${node}`, node === "older" ? { address: await olderNode(t) } : {});
+  for (const calls of ["batched", "single"]) {
+    it(`results and failures are awaited with ${calls} calls`, async (t) => {
+      const app = new App(`results-${calls}`, calls === "single" ? { address: await limitingProxy(t) } : {});
       const next = app.task("next", { parameters: z.object({ day: z.date() }) }, (ctx, { day }) => {
         ctx.log("adding");
         if (day.getTime() === 0) throw new JobFailure("too early", { failure: { class: "exit_code", code: 3 } });

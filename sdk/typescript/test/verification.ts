@@ -63,12 +63,10 @@ export function verificationTests() {
     });
   }
 
-  it("either key of a secret in unpadded Base64 is accepted, among several signatures", () => {
+  it("a secret in unpadded Base64 is decoded, and its signature is found among several", () => {
     const [secret, timestamp] = [`whsec_${btoa("a fake secret").replaceAll("=", "")}`, `${Math.floor(Date.now() / 1_000)}`];
-    for (const key of [secret, "a fake secret"]) {
-      const signature = `v1,other v1,${createHmac("sha256", key).update(`a.${timestamp}.{}`).digest("base64")}`;
-      verifyNotification("{}", { "webhook-id": "a", "webhook-timestamp": timestamp, "webhook-signature": signature }, secret);
-    }
+    const signature = `v1,other v1,${createHmac("sha256", "a fake secret").update(`a.${timestamp}.{}`).digest("base64")}`;
+    verifyNotification("{}", { "webhook-id": "a", "webhook-timestamp": timestamp, "webhook-signature": signature }, secret);
   });
 
   it("an old notification is rejected", () => {

@@ -3,7 +3,7 @@ import { EventEmitter, once } from "node:events";
 import { it } from "node:test";
 import { App, createClient, JobFailure, PermanentError, unwrap, type Context } from "@escapement/sdk";
 import { JobOutput } from "../src/worker/output.js";
-import { cancel, ended, logs, lossyProxy, MANUAL, noop, olderNode, read, serve } from "./harness.js";
+import { cancel, ended, limitingProxy, logs, lossyProxy, MANUAL, noop, read, serve } from "./harness.js";
 import { addresses, client, startWorker, until, untilStopped } from "./harness.js";
 
 export function workerTests() {
@@ -72,15 +72,15 @@ function stoppingTests() {
     assert.equal(await run.result(), "done");
   });
 
-  for (const [node, expected] of Object.entries({ current: 0, older: 1 })) {
-    it(`a job that arrives during a shutdown runs ${expected} times with a node that is ${node}`, async (t) => {
+  for (const route of ["exchange", "lease"]) {
+    it(`a job that arrives by ${route} during a shutdown is handed back`, async (t) => {
       let calls = 0;
-      const [deployer, arrived] = [new App(`late-${node}`), new EventEmitter()];
+      const [deployer, arrived] = [new App(`late-${route}`), new EventEmitter()];
       const task = deployer.task("a", {}, noop);
       await deployer.sync();
-      const upstream = node === "older" ? await olderNode(t) : addresses[0];
+      const upstream = route === "lease" ? await limitingProxy(t) : addresses[0];
       const address = await serve(t, async ({ url = "", headers }, response, body) => {
-        if (url.endsWith(node === "older" ? "/lease" : "/exchange")) arrived.emit("poll");
+        if (url.endsWith(`/${route}`)) arrived.emit("poll");
         const reply = await fetch(upstream + url, { method: "POST", headers: headers as Record<string, string>, body });
         response.writeHead(reply.status, { "content-type": "application/json" }).end(await reply.text());
       });
@@ -89,7 +89,7 @@ function stoppingTests() {
       const stop = startWorker(t, app, { pollMs: 30_000, graceMs: 30_000 });
       await once(arrived, "poll");
       const [, run] = await Promise.all([stop(), task.run({})]);
-      assert.equal(calls, expected);
+      assert.equal(calls, 0);
       assert.notEqual((await read(run)).status, "running");
     });
   }
@@ -129,14 +129,6 @@ function reportingTests() {
     }
     assert.match(`${(await ended(await traced.run({}))).result}`, /^00-\w{32}-\w{16}-/);
     assert.deepEqual(await logs(await ended(await wordy.run({}))), lines.map((line) => `stdout ${line}`));
-  });
-
-  it("a permanent failure is an ordinary one on an older node", async (t) => {
-    const app = new App("permanent-older", { address: await olderNode(t) });
-    const task = app.task("job", {}, () => Promise.reject(new PermanentError("no such order")));
-    await app.sync();
-    startWorker(t, app, { onWarning: noop });
-    assert.match(`${(await ended(await task.run({}))).error}`, /no such order/);
   });
 
   it("lost responses repeat nothing, and concurrency is bounded", async (t) => {

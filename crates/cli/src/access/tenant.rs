@@ -8,7 +8,6 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, byte_size, note, or_dash};
 use escapement_client::table::Table;
 use escapement_client::zone::Zone;
-use escapement_responses::limits::quota::Quota;
 use escapement_responses::tenants::{Tenant, TenantList};
 
 use crate::arguments::listing::ListOptions;
@@ -126,22 +125,15 @@ async fn delete(client: &Client, tenant: &str, yes: bool) -> Result<(), Failure>
 
 /// Describes what a deletion would remove.
 async fn summary(client: &Client, tenant: &str) -> Result<Option<String>, Failure> {
-    let usage = |tasks: u64, open: u64| format!("(tasks: {tasks}, unfinished executions: {open})");
     let list: TenantList =
-        match client.fetch(&Request::get(["api", "tenants"]).query("name", Some(tenant))).await {
-            // Older releases have no list of tenants.
-            Err(Failure::Refused(problem)) if problem.status == 404 => {
-                let quotas: Vec<Quota> = client.fetch_all(&Request::get(["api", "quotas"])).await?;
-                let quota = quotas.iter().find(|quota| quota.tenant == tenant);
-                return Ok(quota.map(|quota| usage(quota.used.tasks, quota.used.open_executions)));
-            }
-            list => list?,
-        };
+        client.fetch(&Request::get(["api", "tenants"]).query("name", Some(tenant))).await?;
     warn_of_missing_shards(&list);
     // If names clash, the responding shard's tenant is listed first, and is the one that is deleted.
     Ok(list.items.first().map(|found| {
-        let load = found.load.as_ref().map(|load| usage(load.tasks, load.open_executions));
-        let load = load.unwrap_or_else(|| format!("({})", found.phase));
+        let load = match &found.load {
+            Some(load) => format!("(tasks: {}, unfinished executions: {})", load.tasks, load.open_executions),
+            None => format!("({})", found.phase),
+        };
         if list.shards.len() > 1 { format!("on {} {load}", found.shard) } else { load }
     }))
 }

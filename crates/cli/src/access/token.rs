@@ -217,7 +217,6 @@ impl TokenCommand {
                 let roles: Vec<&str> = roles.iter().map(Role::name).collect();
                 let LimitOptions { queues, labels, host_labels, calls } = limits;
                 let mut body = json!({ "name": name, "roles": roles, "expires_in": expires });
-                // Older nodes do not support restrictions and reject unknown fields.
                 if !queues.is_empty() {
                     body["queues"] = json!(queues);
                 }
@@ -336,7 +335,7 @@ async fn revoke_key(
         transferred.inspect_err(|_| note(&format!("the API key {name} was not revoked")))?;
     }
 
-    // Older nodes reject the parameter.
+    // Nodes of 0.5.0 reject the parameter.
     let request = Request::delete(["api", "api-keys", name]).query("stop_tasks", stop_tasks.then_some(true));
     client.execute(&request.with_fresh_key()?).await?;
     note(&format!("revoked API key {name}"));

@@ -70,7 +70,7 @@ impl UserCommand {
         match self {
             Self::Disable { subject, kept_keys } => {
                 let mut body = json!({ "subject": subject });
-                // Older nodes reject unknown fields.
+                // Nodes of 0.5.0 reject the field.
                 if !kept_keys.is_empty() {
                     body["keep_keys"] = json!(kept_keys);
                 }
@@ -105,7 +105,7 @@ pub(super) async fn tasks_of(owner: &str, client: &Client) -> Result<Vec<OwnedTa
     Ok(tasks)
 }
 
-/// The user is disabled already, so an older node or a caller who cannot read tasks is no failure.
+/// The user is disabled already, so it is no failure if the caller cannot read tasks.
 pub(super) async fn note_stopped_tasks(owner: &str, client: &Client) {
     match tasks_of(owner, client).await {
         Ok(tasks) if tasks.is_empty() => {}
@@ -146,7 +146,7 @@ async fn note_keys(subject: &str, kept: &[String], before: &[ApiKey], client: &C
         );
     }
 
-    // A cluster that still writes an older format suspends no key.
+    // A cluster that still writes the format of 0.5.0 suspends no key.
     others.retain(|key| key.created_by == subject && key.rotated_at.is_none() && !kept.contains(&key.name));
     for ApiKey { name, .. } in others {
         note(&format!(

@@ -101,11 +101,8 @@ impl ManageCommand {
         match self {
             Self::Token { labels, expires, names, uses } => {
                 let labels: BTreeMap<_, _> = labels.into_iter().collect_tree();
-                let mut body = json!({ "labels": labels, "expires": expires, "uses": uses });
-                // Older nodes reject unknown fields.
-                if !names.is_empty() {
-                    body["names"] = json!(names);
-                }
+                let names = (!names.is_empty()).then_some(names);
+                let body = json!({ "labels": labels, "expires": expires, "uses": uses, "names": names });
                 let response =
                     client.execute(&Request::post(["api", "agent-tokens"]).body(body.to_string())).await?;
                 let NewJoinToken { details, token, .. } = response.parse()?;

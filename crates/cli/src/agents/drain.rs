@@ -122,8 +122,7 @@ impl AgentSelection {
 
         for (done, name) in names.iter().enumerate() {
             let mut request = Request::post(["api", "agents", name, operation]).with_fresh_key()?;
-            // Older nodes accept no fields.
-            if until.is_some() || reason.is_some() {
+            if drain.is_some() {
                 request = request.body(json!({ "until": until, "reason": reason }).to_string());
             }
             let response = client.execute(&request).await;

@@ -35,13 +35,7 @@ pub(super) async fn show(host: &str, client: &Client, screen: &mut Screen<'_>) -
     }
     let request =
         |list, limit| Request::get(["api", list, ""]).query("host", Some(host)).query("limit", Some(limit));
-    let listed: List<_> = match client.execute(&request("scheduled-tasks", TASKS_READ_MAX)).await {
-        Err(Failure::Refused(problem)) if matches!(problem.status, 400 | 422) => {
-            note("this node's release cannot list the tasks and the history of a host");
-            return Ok(());
-        }
-        response => response?.parse()?,
-    };
+    let listed: List<_> = client.fetch(&request("scheduled-tasks", TASKS_READ_MAX)).await?;
 
     let mut tasks = Vec::from_iter(listed.items.into_iter().map(|task| with_hold_in_state(task, None)));
     tasks.shared_sort_by_key(|task| (task.next_fire_at.is_none(), task.next_fire_at.clone()));

@@ -83,7 +83,7 @@ pub(crate) async fn clock_of(task: TaskId, client: &Client) -> Result<BusinessCl
     let request = Request::get(["api", "scheduled-tasks", &task.to_string(), "explain"]);
     let explained: Explanation = client.fetch(&request).await?;
 
-    // The dates of an older node begin at midnight.
+    // The dates of a node of 0.5.0 begin at midnight.
     Ok(match explained.business_day {
         Some(day) => BusinessClock::new(LocalClock::named(&day.timezone), day.starts_at_second),
         None => BusinessClock::new(LocalClock::named(&explained.timezone), 0),

@@ -34,7 +34,7 @@ impl FireVerdicts {
         let mut found = Self::default();
         match ledger::fetch(client, &query(range, task), &Verdict::ALL).await {
             Ok(page) => found.add(page),
-            // An older node has no ledger, and that of the token's tenant lacks the tasks of others.
+            // The ledger of the token's tenant lacks the tasks of others.
             Err(Failure::Refused(problem)) if problem.status == 404 => {}
             Err(failure) => note(&format!("verdicts are not shown: {failure}")),
         }

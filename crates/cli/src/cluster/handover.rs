@@ -22,7 +22,7 @@ pub(super) async fn hand_over(client: &Client, id: u64) -> Result<(), Failure> {
     loop {
         let request = Request::post(&path).idempotent().query("cursor", cursor).timeout(PART_TIMEOUT);
         let part: NodeHandover = match client.fetch(&request).await {
-            // The node that responds has an earlier release, or the removal will say that there is no such member.
+            // The removal will say that there is no such member.
             Err(Failure::Refused(problem)) if problem.status == 404 => return Ok(()),
             part => part?,
         };

@@ -22,7 +22,7 @@ impl HistoryPace {
     /// Takes the status of one poll, and returns whether the learner has what the leader had a few polls ago.
     pub(super) fn keeps_up(&mut self, status: &Cluster, learner: u64) -> bool {
         let index_of = |id| member(status, id)?.history_index;
-        // A node of an earlier release reports no indexes, so there is nothing to wait for.
+        // A node of 0.5.0 reports no indexes, so there is nothing to wait for.
         let Some(written) = index_of(learner) else { return true };
 
         self.recent.extend(status.leader.and_then(index_of));
@@ -50,7 +50,7 @@ mod tests {
         let mut pace = HistoryPace::default();
         assert!((0..20).all(|written| !poll(&mut pace, 20, Some(written))));
         assert!(poll(&mut pace, 20, Some(20)));
-        assert!(poll(&mut HistoryPace::default(), 20, None), "an earlier release");
+        assert!(poll(&mut HistoryPace::default(), 20, None), "release 0.5.0");
     }
 
     #[test]

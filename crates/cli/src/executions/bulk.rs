@@ -72,7 +72,7 @@ impl BulkOptions {
         let all = action.statuses().map(Status::name).join(",");
         let request =
             self.narrow(client, Request::get(["api", "executions", "count"]), status.or(Some(&all))).await?;
-        Ok(client.fetch::<ExecutionCount>(&request.slow()).await.map_err(explain_older_node)?.count)
+        Ok(client.fetch::<ExecutionCount>(&request.slow()).await?.count)
     }
 
     pub(super) async fn start(
@@ -85,18 +85,6 @@ impl BulkOptions {
         let request = with_fields(Request::post(["api", "bulk-operations"]), fields)
             .query("action", Some(action.name()));
         client.execute(&self.narrow(client, request, status).await?.slow().with_fresh_key()?).await
-    }
-}
-
-/// An older node has no such route, or takes `count` for an id and refuses the filter.
-pub(super) fn explain_older_node(failure: Failure) -> Failure {
-    match &failure {
-        Failure::Refused(problem)
-            if problem.status == 404 || problem.reason().contains("unknown parameter") =>
-        {
-            Failure::stopped("this cluster has no bulk operations yet").advise("upgrade its nodes")
-        }
-        _ => failure,
     }
 }
 
@@ -206,8 +194,8 @@ impl BulkCommand {
     pub(super) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let request = match self {
             Self::List => {
-                let response = client.execute(&Request::get(["api", "bulk-operations"])).await;
-                return screen.list(&response.map_err(explain_older_node)?, table);
+                let response = client.execute(&Request::get(["api", "bulk-operations"])).await?;
+                return screen.list(&response, table);
             }
             Self::Show { id, refused: true } => {
                 let refused = outcomes(client, &id.to_string()).await?.refused;

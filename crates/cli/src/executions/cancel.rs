@@ -62,8 +62,7 @@ impl CancelOptions {
             confirm(&format!("Cancel {all}?"), &format!("cancelling {all}"), "nothing was cancelled")?;
         }
 
-        let started =
-            self.bulk.start(client, Cancel, status, Fields::new()).await.map_err(bulk::explain_older_node)?;
+        let started = self.bulk.start(client, Cancel, status, Fields::new()).await?;
         if self.bulk.detach {
             return screen.response(&started, bulk::sheet);
         }

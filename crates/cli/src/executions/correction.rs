@@ -13,7 +13,7 @@ use crate::tasks::task::ResolvedTask;
 use crate::tasks::task_run::{by_name, typed_values};
 use crate::tasks::versions::version;
 
-/// The fields of a request's body. An older node rejects those that it does not know, even if they are null.
+/// The fields of a request's body. A node of 0.5.0 rejects those that it does not know, even if they are null.
 pub(crate) type Fields = BTreeMap<String, Json>;
 
 /// Corrects a retry. Each command has its own option for values.

@@ -312,7 +312,7 @@ pub(crate) fn table(executions: &[Execution], zone: Zone) -> String {
         // A step's `scheduled_at` is that of its run.
         let reached_at =
             execution.step.as_ref().and(execution.fired_at.as_ref().or(execution.finished_at.as_ref()));
-        // An older node reports only the lateness of the fire.
+        // Steps and backfills have no start delay.
         let late = execution.start_delay_ms.or(execution.started_at.as_ref().and(execution.lateness_ms));
         let mut cells = vec![
             execution.id.clone(),

@@ -55,7 +55,6 @@ pub(crate) fn id_of(execution: &Execution) -> Result<ExecutionId, Failure> {
 
 /// The latest run is the one that began last, whatever its date or its scheduled time is.
 pub(crate) fn latest_run<'a>(runs: impl DoubleEndedIterator<Item = &'a Execution>) -> Option<&'a Execution> {
-    // Lists are ordered by scheduled time, which decides among the runs of an older node, since they have no numbers.
     runs.rev().filter(|it| it.status != Status::Skipped).max_by_key(|it| it.number)
 }
 
@@ -204,7 +203,7 @@ pub(crate) async fn specific(named: &TaskRef, client: &Client) -> Result<Option<
     }
     let request = list().query("id_prefix", Some(text)).query("limit", Some(CANDIDATES_MAX));
     let found = match client.fetch::<List<Execution>>(&request).await {
-        // An older node does not know the filter.
+        // The text is not the beginning of an id.
         Err(Failure::Refused(problem)) if problem.status == 400 || problem.status == 422 => return Ok(None),
         found => found?.items,
     };

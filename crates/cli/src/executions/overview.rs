@@ -80,10 +80,10 @@ struct Overview {
     next: Option<Vec<WithJson<UpcomingFire>>>,
 }
 
-/// `None` if the caller may not read it, or if an older node has no such route.
+/// `None` if the caller may not read it.
 fn if_readable<T>(fetched: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match fetched {
-        Err(Failure::Refused(problem)) if matches!(problem.status, 403 | 404) => Ok(None),
+        Err(Failure::Refused(problem)) if problem.status == 403 => Ok(None),
         fetched => fetched.map(Some),
     }
 }

@@ -26,6 +26,7 @@ impl Health {
     pub(super) async fn fetch(client: &Client) -> Result<Self, Failure> {
         match client.fetch(&Request::get(["api", "problems"]).query("limit", Some(FETCHED_MAX))).await {
             Ok(page) => Ok(Self::Known(page)),
+            // Nodes of 0.5.0 lack the route.
             Err(Failure::Refused(refusal)) if refusal.status == 404 => {
                 Ok(Self::Unknown("the node is too old to list problems; try `escapement ledger`".into()))
             }

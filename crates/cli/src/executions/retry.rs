@@ -101,11 +101,11 @@ impl RetryOptions {
         };
         let can_page = self.bulk.search.is_empty() && !self.bulk.detach && fields.is_empty();
         let started = match self.bulk.start(client, Retry, status, fields).await {
-            // The cluster is older or has too many operations, or the API key is limited to the released call.
-            Err(Failure::Refused(problem)) if can_page && matches!(problem.status, 403 | 404 | 409 | 422) => {
+            // The cluster has too many operations, or the API key is limited to the call that retries a page.
+            Err(Failure::Refused(problem)) if can_page && matches!(problem.status, 403 | 409 | 422) => {
                 return report(&self.retry_pages(client).await?, None, client, screen).await;
             }
-            started => started.map_err(bulk::explain_older_node)?,
+            started => started?,
         };
         if self.bulk.detach {
             return screen.response(&started, bulk::sheet);

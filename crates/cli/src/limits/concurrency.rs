@@ -118,7 +118,6 @@ impl PoolCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
             Self::Put { pool, capacity, members } => {
-                // Nodes of earlier releases do not know `members`.
                 let mut body = json!({ "capacity": capacity });
                 if let Some(mut members) = members {
                     members.retain(|name| !name.is_empty());
@@ -154,11 +153,8 @@ impl LimitCommand {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         match self {
             Self::Put { limit, max_concurrent, rate } => {
-                // Nodes of earlier releases do not know `rate`.
-                let mut body = json!({ "max_concurrent": max_concurrent.unwrap_or(CAPACITY_MAX) });
-                if let Some(rate) = rate {
-                    body["rate"] = rate.to_string().into();
-                }
+                let rate = rate.map(|rate| rate.to_string());
+                let body = json!({ "max_concurrent": max_concurrent.unwrap_or(CAPACITY_MAX), "rate": rate });
                 let request = Request::put(limit.path()).with_fresh_key()?.json(&body)?;
                 screen.response(&client.execute(&request).await?, |limit: &Limit, _| {
                     let Limit { kind, name, running, .. } = limit;

@@ -196,11 +196,8 @@ impl NotificationName {
         let Some(tested) = self.try_fetch(client).await.filter(|one| one.destinations.len() > 1) else {
             return Ok(());
         };
-        // The releases that do not report quiet hours do not test escalation steps either.
-        let has_tested_steps = tested.in_quiet_hours.is_some();
         for destination in &tested.destinations {
-            let result = if destination.step == 0 || has_tested_steps { "accepted" } else { "not tested" };
-            note(&format!("  {}: {result}", visible(&destination.label())));
+            note(&format!("  {}: accepted", visible(&destination.label())));
         }
         Ok(())
     }

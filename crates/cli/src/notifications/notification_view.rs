@@ -1,12 +1,9 @@
 //! Displays notifications, their incidents, destinations and undelivered messages.
-//!
-//! A node of an older release, or one that writes an older format, lists no incidents or destinations. Its
-//! failing tasks and its delivery error are shown instead.
 
 use escapement_client::screen::{or_empty, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, shortened};
 use escapement_client::zone::Zone;
-use escapement_responses::notifications::{Destination, FailingTask, Incident, UndeliveredMessage};
+use escapement_responses::notifications::{Destination, Incident, UndeliveredMessage};
 use escapement_responses::received::{ChannelFields, Notification};
 use serde::Serialize;
 
@@ -42,7 +39,7 @@ fn delivery_error(notification: &Notification) -> String {
 }
 
 pub(crate) fn failing_destinations(notification: &Notification) -> Vec<FailingDestination> {
-    let listed = notification.destinations.iter().filter_map(|destination| {
+    let failing = notification.destinations.iter().filter_map(|destination| {
         let failing = destination.failing.as_ref()?;
         Some(FailingDestination {
             notification: notification.name.clone(),
@@ -52,19 +49,7 @@ pub(crate) fn failing_destinations(notification: &Notification) -> Vec<FailingDe
             undelivered: destination.undelivered,
         })
     });
-    let mut failing: Vec<FailingDestination> = listed.collect();
-    if failing.is_empty()
-        && let Some(delayed) = &notification.delayed
-    {
-        failing.push(FailingDestination {
-            notification: notification.name.clone(),
-            destination: notification.channel.kind.clone(),
-            since: delayed.since.clone(),
-            error: delayed.error.clone(),
-            undelivered: 0,
-        });
-    }
-    failing
+    failing.collect()
 }
 
 pub(crate) fn undelivered_count(notification: &Notification) -> u64 {
@@ -87,13 +72,12 @@ pub(crate) fn table(notifications: &[Notification], zone: Zone) -> String {
     for notification in notifications {
         let destinations = match (failing_destinations(notification).len(), notification.destinations.len()) {
             (0, _) => "ok".into(),
-            (_, 0) => "failing".into(),
             (failing, all) => format!("{failing} of {all} failing"),
         };
         table.row([
             notification.name.clone(),
             shortened(&describe(&notification.channel)),
-            notification.incidents.len().max(notification.problems.len()).to_string(),
+            notification.incidents.len().to_string(),
             destinations,
             undelivered_count(notification).to_string(),
             last_sent(notification, zone),
@@ -128,10 +112,9 @@ pub(crate) fn show(notification: &Notification, zone: Zone) -> String {
     sheet.line("last sent", last_sent(notification, zone));
     sheet.line("delivery error", delivery_error(notification));
     let mut parts = vec![sheet.to_string()];
-    parts.push(match (&notification.incidents[..], &notification.problems[..]) {
-        ([], []) => "no open incidents\n".into(),
-        ([], problems) => failing_task_table(problems, zone),
-        (incidents, _) => incident_table(incidents, zone),
+    parts.push(match &notification.incidents[..] {
+        [] => "no open incidents\n".into(),
+        incidents => incident_table(incidents, zone),
     });
     if !notification.destinations.is_empty() {
         parts.push(destination_table(&notification.destinations, zone));
@@ -181,26 +164,6 @@ fn incident_table(incidents: &[Incident], zone: Zone) -> String {
     table.to_string()
 }
 
-fn failing_task_table(problems: &[FailingTask], zone: Zone) -> String {
-    let mut table =
-        Table::new(["FAILING TASK", ">FAILURES", &format!("SINCE ({})", zone.name()), "ACKNOWLEDGED BY"])
-            .narrowing(&[Narrow::NoYear("SINCE"), Narrow::Cut("FAILING")]);
-    for problem in problems {
-        table.row([
-            problem.task_name.as_ref().unwrap_or(&problem.task_id).clone(),
-            problem.failures.to_string(),
-            short_time(&problem.since, zone),
-            or_empty(
-                &problem
-                    .acknowledged_by
-                    .as_ref()
-                    .map(|by| acknowledger(by, problem.acknowledged_until.as_ref(), zone)),
-            ),
-        ]);
-    }
-    table.to_string()
-}
-
 fn destination_table(destinations: &[Destination], zone: Zone) -> String {
     let mut table = Table::new(["DESTINATION", "STATE", ">WAITING", ">UNDELIVERED", ">DROPPED", "ERROR"])
         .narrowing(&[Narrow::Below("ERROR"), Narrow::Cut("DESTINATION")]);
@@ -239,33 +202,4 @@ pub(crate) fn undelivered_table(messages: &[UndeliveredMessage], zone: Zone) -> 
         ]);
     }
     table.to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use chrono_tz::Tz;
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_response_without_incidents_or_destinations_still_shows_what_is_failing() {
-        let at = "2026-03-01T02:00:00Z";
-        let older = json!({
-            "name": "ops", "events": [], "tasks": { "names": [], "labels": {} }, "after_failures": 1,
-            "remind_every": "1d", "late_after": "1m", "calendars": [], "channel": { "type": "slack", "url": "***" },
-            "escalate": [], "version": 1, "updated_at": at, "updated_by": "ada", "last_told": null,
-            "delayed": { "since": at, "error": "status 503" },
-            "problems": [{ "task_id": "7", "task_name": "nightly", "failures": 2, "since": at }],
-        });
-        let older: Notification = serde_json::from_value(older).expect("readable");
-        let zone = Zone(Tz::UTC);
-        let expected = json!([
-            { "notification": "ops", "destination": "slack", "since": at, "error": "status 503", "undelivered": 0 },
-        ]);
-        assert_eq!(json!(failing_destinations(&older)), expected);
-        assert!(show(&older, zone).contains("\nnightly "));
-        let listed = table(&[older], zone);
-        assert!(listed.contains(" 1  failing "), "{listed}");
-    }
 }

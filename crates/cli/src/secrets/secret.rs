@@ -116,11 +116,7 @@ impl SecretCommand {
                 let allow = scope.scope()?;
                 let value = value(file.as_deref())?;
                 let request = Request::put(["api", "secrets", &name]).with_fresh_key()?;
-                let request = match allow {
-                    // Nodes of earlier releases refuse the field `allow`, even if it is null.
-                    None => request.json(&json!({ "value": value }))?,
-                    allow => request.json(&SecretValue { allow, value: Some(value) })?,
-                };
+                let request = request.json(&SecretValue { allow, value: Some(value) })?;
                 screen.response(&client.execute(&request).await?, put)
             }
             Self::Scope { name, scope, clear } => {

@@ -249,7 +249,7 @@ async fn send_step(
 ) -> Result<TenantImport, Failure> {
     let request = Request::post(["api", "tenants", tenant, "import"]).idempotent().timeout(REQUEST_TIMEOUT);
     let mut body = json!({ "epoch": epoch, "step": STANDARD.encode(step) });
-    // An older node refuses the field.
+    // A node of 0.5.0 refuses the field.
     if again {
         body["again"] = true.into();
     }

@@ -81,8 +81,7 @@ pub(crate) async fn unique_name(client: &Client, id: &str) -> Option<String> {
     Some(name)
 }
 
-/// Replaces the displayed names with their ids, because names may have changed since and older nodes accept
-/// only ids.
+/// Replaces the displayed names with their ids, because names may have changed since.
 fn with_ids(mut task: Value, names: &BTreeMap<&str, Value>) -> Value {
     rename_predecessors(&mut task, |written| {
         Some((*names.iter().find(|(_, name)| *name == written)?.0).to_owned())

@@ -40,11 +40,8 @@ pub(crate) struct PauseOptions {
 
 impl PauseOptions {
     pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let mut body = json!({ "until": self.until.map(|until| until.to_string()), "reason": self.reason });
-        // An older node rejects the field.
-        if self.hold {
-            body["hold"] = true.into();
-        }
+        let until = self.until.map(|until| until.to_string());
+        let body = json!({ "until": until, "reason": self.reason, "hold": self.hold });
         self.tasks.run(&TaskOperation::Pause { body, holds: self.hold }, client, screen).await
     }
 }

@@ -166,7 +166,7 @@ impl RunOptions {
         wait_for(response, logs, client, screen).await
     }
 
-    /// The request's fields other than `parameters`. An older node rejects them even if they are null.
+    /// The request's fields other than `parameters`. A node of 0.5.0 rejects some of them even if they are null.
     fn options(&self) -> BTreeMap<String, Json> {
         let options = [
             ("on", (!self.on.is_empty()).then(|| Json::Plain(Value::from(&self.on[..]).to_string()))),

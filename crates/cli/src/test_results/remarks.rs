@@ -10,7 +10,7 @@ fn request(execution: &str) -> Request {
     Request::get(["api", "executions", execution, "tests", "summary"])
 }
 
-/// `None` after an error, because a node of an earlier release has no summary.
+/// `None` after an error, because the summary only adds remarks.
 pub(super) async fn fetch(execution: &str, client: &Client) -> Option<TestSummary> {
     client.execute(&request(execution)).await.ok()?.parse().ok()
 }

@@ -487,7 +487,6 @@ async fn test_summary(approval: &Approval, client: &Client) -> String {
         Ok(tests) if !tests.problems.is_empty() => {
             format!("{}; may be incomplete: {}", summary(&tests.counts), tests.problems.join("; "))
         }
-        // An older node has no cases for an approval.
         Ok(tests) if tests.counts.total == 0 => String::new(),
         Ok(tests) => summary(&tests.counts),
         Err(failure) => format!("unavailable: {failure}"),

@@ -356,7 +356,7 @@ fn tables(run: &Run, defined: &Value, zone: Zone) -> String {
         text = format!("{text}\n{}", workflow_steps(of_workflow, &run.host_steps, defined, zone));
     }
 
-    // A complete list of one step says more than a grid of one column. An older node sends no grid.
+    // A complete list of one step says more than a grid of one column.
     let is_cut = |step: &Step| step.matrix.as_ref().is_some_and(|matrix| matrix.next_cursor.is_some());
     let has_grid = match run.host_steps.len() {
         0 => false,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 
 from ._client import AsyncClient
 from ._encoding import Duration, duration_text, to_timedelta
-from ._errors import ApiError, JobFailed
+from ._errors import JobFailed
 from .models import Execution
 
 if TYPE_CHECKING:
@@ -20,8 +20,7 @@ R = TypeVar("R", covariant=True)
 T = TypeVar("T")
 # Below the idle timeout of common load balancers.
 WAIT_SECONDS_MAX = 20
-POLL_SECONDS_MIN = 0.02
-POLL_SECONDS_MAX = 1.0
+POLL_SECONDS = 0.02
 OPEN_STATUSES = ("queued", "running", "retrying")
 
 
@@ -49,11 +48,7 @@ class StartedJob(dict[str, Any], Generic[R]):
         if fake := self._task.app._fake:
             return self._outcome(fake._finish(self["id"]))
         while True:
-            try:
-                execution = self._task.app.client.get_execution(self["id"], **waiting.query())
-            except ApiError as error:
-                waiting.fall_back(error)
-                continue
+            execution = self._task.app.client.get_execution(self["id"], **waiting.query())
             if execution["status"] not in OPEN_STATUSES:
                 return self._outcome(execution)
             time.sleep(waiting.delay())
@@ -69,11 +64,7 @@ class StartedJob(dict[str, Any], Generic[R]):
             return self._outcome(await fake._in_thread(fake._finish, self["id"]))
         async with AsyncClient._like(self._task.app.client) as client:
             while True:
-                try:
-                    execution = await client.get_execution(self["id"], **waiting.query())
-                except ApiError as error:
-                    waiting.fall_back(error)
-                    continue
+                execution = await client.get_execution(self["id"], **waiting.query())
                 if execution["status"] not in OPEN_STATUSES:
                     # The result of a fan-in takes another request.
                     return await asyncio.to_thread(self._outcome, execution)
@@ -92,25 +83,15 @@ class _Waiting:
         self.execution_id = execution_id
         self.seconds = math.inf if timeout is None else to_timedelta(timeout).total_seconds()
         self.deadline = time.monotonic() + self.seconds
-        self.backoff = POLL_SECONDS_MIN
-        self.can_wait = True
 
     def query(self) -> dict[str, Any]:
         seconds = min(self.deadline - time.monotonic(), WAIT_SECONDS_MAX)
         # After a failover, a follower may not know the execution yet.
         query = {"consistency": "linearizable"}
-        return query | {"wait": duration_text(seconds)} if self.can_wait and seconds >= 0.001 else query
-
-    def fall_back(self, error: ApiError) -> None:
-        """Switches to polling if an older node has refused `wait`, and raises any other error."""
-        if not self.can_wait or error.status not in (400, 422):
-            raise error
-        self.can_wait = False
+        return query | {"wait": duration_text(seconds)} if seconds >= 0.001 else query
 
     def delay(self) -> float:
         remaining = self.deadline - time.monotonic()
         if remaining <= 0:
             raise TimeoutError(f"execution {self.execution_id} has not ended after {self.seconds:g} s")
-        if not self.can_wait:
-            self.backoff = min(1.5 * self.backoff, POLL_SECONDS_MAX)
-        return min(self.backoff, remaining)
+        return min(POLL_SECONDS, remaining)

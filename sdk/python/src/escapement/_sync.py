@@ -72,7 +72,7 @@ def sync(
     ]
 
     changes: models.TaskChanges = {"tasks": definitions, "delete": [task["id"] for task in obsolete]}
-    # An older node refuses the field.
+    # A node of 0.5.0 refuses the field.
     if force:
         changes["force"] = True
     try:

@@ -18,7 +18,7 @@ from ._client import Client, paginate
 from ._context import Context
 from ._encoding import Duration, duration_text, encode, to_json
 from ._enqueue import checked_headers, through_middleware
-from ._errors import ApiError, EscapementError, JobFailed, PermanentError
+from ._errors import ApiError, EscapementError, PermanentError
 from ._outbox_job import OutboxId, OutboxJob, in_database_thread
 from ._parameters import Parameter, UnresolvedAnnotation, parameters_of, result_decoder
 from ._started import StartedJob
@@ -57,10 +57,10 @@ def encode_result(result: object, convert: Callable[[object], Any] = to_json) ->
 
 
 def _lacks_bulk_start(error: ApiError) -> bool:
-    """Whether single starts may work: the cluster is too old, the API key is limited, or the task is too large."""
+    """Whether single starts may work: the API key is limited, or the task is too large."""
     is_about_jobs = any(one["pointer"].startswith("/runs") for one in error.problem.get("errors") or [])
     is_final = is_about_jobs or error.code in ("limit_reached", "quota_reached", "idempotency_key_reused")
-    return error.status in (403, 404, 405) or (error.status == 422 and not is_final)
+    return error.status == 403 or (error.status == 422 and not is_final)
 
 
 def _key_at(key: str | None, position: int) -> str | None:
@@ -119,7 +119,6 @@ class Job:
         delay = None if self.delay is None else duration_text(self.delay)
         headers = checked_headers(self.headers) if self.headers else None
         options = {"key": self.key, "delay": delay, "priority": self.priority, "headers": headers}
-        # An older node rejects these fields even if they are null.
         return {name: value for name, value in options.items() if value is not None}
 
 
@@ -373,9 +372,6 @@ class Task(Generic[P, R]):
     def _run_one(self, body: models.RunRequest, idempotency_key: str | None) -> StartedJob[R]:
         start = self.app.client.run_task
         execution = self._with_id(lambda task_id: start(task_id, body, idempotency_key=idempotency_key))
-        # An older node responds to a skipped start with a success.
-        if execution["status"] == "skipped":
-            raise JobFailed(execution)
         return StartedJob(self, execution)
 
     def _run_on_commit(self, body: models.RunRequest, using: str | None, outbox_id: OutboxId) -> OutboxJob[R]:
@@ -415,11 +411,7 @@ class Task(Generic[P, R]):
                     yield {"id": execution_id, "joined": joined[index]} if joined else {"id": execution_id}
                 return
         for position, run in enumerate(runs, first):
-            execution = self.app.client.run_task(task_id, run, idempotency_key=_key_at(key, position))
-            # An older node skips a start when the task's queue is full, and still responds with a success.
-            if execution["status"] == "skipped":
-                raise JobFailed(execution)
-            yield execution
+            yield self.app.client.run_task(task_id, run, idempotency_key=_key_at(key, position))
 
     def _creating(self, request: Callable[[], T]) -> T:
         """Creates a missing timer task, because new code can serve requests before its deployment calls `sync`."""

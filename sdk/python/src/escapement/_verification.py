@@ -115,8 +115,8 @@ def verify_notification(body: bytes, headers: Headers, secret: str, *, tolerance
 
     Raises `VerificationError` if the signature is wrong, or its time is off by more than `tolerance` seconds.
     """
-    keys = _signing_keys(secret)
-    if not all(keys):
+    key = _signing_key(secret)
+    if not key:
         raise ValueError("secret is empty")
     found = {name.lower(): value.encode(errors="replace") for name, value in headers.items()}
     try:
@@ -124,22 +124,20 @@ def verify_notification(body: bytes, headers: Headers, secret: str, *, tolerance
     except KeyError as error:
         raise VerificationError(f"the header {error} is missing") from None
     signed = b".".join((message_id, timestamp, body))
-    expected = [b"v1," + base64.b64encode(hmac.digest(key, signed, "sha256")) for key in keys]
-    if not any(hmac.compare_digest(one, signature) for one in expected for signature in signatures.split()):
+    expected = b"v1," + base64.b64encode(hmac.digest(key, signed, "sha256"))
+    if not any(hmac.compare_digest(expected, signature) for signature in signatures.split()):
         raise VerificationError("webhook-signature does not match")
     if not timestamp.isdigit() or abs(time.time() - float(timestamp)) > tolerance:
         raise VerificationError(f"webhook-timestamp is not within {tolerance} s of this machine's clock")
     return cast(dict[str, Any], json.loads(body))
 
 
-def _signing_keys(secret: str) -> list[bytes]:
-    """Like the node: canonical Base64 is decoded, unpadded Base64 is used both ways, and other text as it is."""
+def _signing_key(secret: str) -> bytes:
+    """Like the node: Base64 is decoded, with or without padding, and other text is used as it is."""
     coded = secret.removeprefix("whsec_")
     padding = "=" * (-len(coded) % 4)
     try:
         decoded = base64.b64decode(coded + padding, validate=True)
     except ValueError:
-        return [secret.encode()]
-    if padding:
-        return [decoded, secret.encode()]
-    return [decoded if base64.b64encode(decoded).decode() == coded else secret.encode()]
+        return secret.encode()
+    return decoded if base64.b64encode(decoded).decode() == coded + padding else secret.encode()

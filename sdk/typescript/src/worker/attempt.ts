@@ -68,11 +68,10 @@ export class Attempt {
     if (reason !== "cancelled") this.#warn(`stopping the job: ${reason}`);
   }
 
-  /** Returns a job that was not passed to the application's thread. False means that the node does not support it. */
-  async handBack(): Promise<boolean> {
-    if (isInvalid(await this.#complete({ outcome: "not_started" }))) return false;
+  /** Returns a job that was not passed to the application's thread. */
+  async handBack(): Promise<void> {
+    await this.#complete({ outcome: "not_started" });
     this.#release();
-    return true;
   }
 
   /** `finish` for a job with nothing to report but its success, without the cost of promises. */
@@ -142,14 +141,6 @@ export class Attempt {
         await exchange.complete(this.execution, report);
         return undefined;
       } catch (error) {
-        if (isPermanent(error) && isInvalid(error) && report.failure?.class === "permanent") {
-          this.#warn(`cannot report a permanent failure, so the job may be retried: ${error.message}`);
-          return this.#complete({ ...report, failure: undefined });
-        }
-        // An older node takes a job back only without the reason.
-        if (isPermanent(error) && isInvalid(error) && report.outcome === "not_started" && report.error) {
-          return this.#complete({ outcome: "not_started" });
-        }
         if (isPermanent(error)) {
           // A completion that is repeated after a lost response finds the attempt ended.
           const mayBeRepeated = failures > 0 || exchange.nodes.failures > failuresBefore;
@@ -171,9 +162,8 @@ export class Attempt {
         return undefined;
       } catch (error) {
         if (isPermanent(error) || performance.now() > deadline) {
-          const hint = error instanceof ApiError && error.status === 404 ? " (the node may be too old to accept files)" : "";
           const cause = error instanceof Error ? error.message : String(error);
-          return truncate(`the job's files were not stored${hint}: ${cause}`, ERROR_BYTES_MAX / 4);
+          return truncate(`the job's files were not stored: ${cause}`, ERROR_BYTES_MAX / 4);
         }
         if (failures === 0) this.#warn(`cannot upload the job's files, retrying: ${String(error)}`);
         await pause(retryDelay(failures));

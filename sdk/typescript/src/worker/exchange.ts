@@ -1,7 +1,7 @@
 // Sends the reports of many attempts in one `exchange` call, and leases their successors in the same call.
 //
-// If a node refuses the call, each report is sent by itself. That serves older nodes, and keeps one malformed report
-// from failing the others.
+// If a node refuses the call, each report is sent by itself. That serves API keys that are limited to other calls, and
+// keeps one malformed report from failing the others.
 import { randomUUID } from "node:crypto";
 import type { Schemas } from "../client.js";
 import { ApiError } from "../errors.js";
@@ -17,9 +17,8 @@ const BATCH_BYTES_MAX = 768 * 1024;
 const COMPLETION_REQUESTS_MAX = 4;
 /** How long a completion waits for those of other running jobs. */
 const LINGER_MS = 2;
-const UNSUPPORTED_STATUSES = [403, 404, 405];
-/** How long until `exchange` is tried again, since the node may have been upgraded. */
-const UNSUPPORTED_MS = 60_000;
+/** How long until a forbidden `exchange` is tried again. */
+const FORBIDDEN_MS = 60_000;
 /** An upload gets the time that it needs at this rate, in addition to the usual timeout. */
 const UPLOAD_BYTES_PER_MS_MIN = 256;
 
@@ -52,7 +51,7 @@ export class Exchange {
   #linger: NodeJS.Timeout | undefined;
   #completionRequests = 0;
   #completing = 0;
-  #unsupportedUntil = 0;
+  #forbiddenUntil = 0;
 
   constructor(
     private readonly settings: Settings,
@@ -66,12 +65,12 @@ export class Exchange {
     const { queue, name, leaseMs, pollMs } = this.settings;
     const body = JSON.stringify({ worker: name, max, lease: `${leaseMs}ms`, wait: `${pollMs}ms` });
     const call = { target: queue, body, timeoutMs: pollMs + failoverMs(this.settings), headers: { "idempotency-key": key } };
-    if (performance.now() >= this.#unsupportedUntil) {
+    if (performance.now() >= this.#forbiddenUntil) {
       try {
         return (await this.nodes.post("/api/workers/{queue}/exchange", call)).items;
       } catch (error) {
-        if (!isPermanent(error) || !UNSUPPORTED_STATUSES.includes(error.status)) throw error;
-        this.#unsupportedUntil = performance.now() + UNSUPPORTED_MS;
+        if (!isPermanent(error) || error.status !== 403) throw error;
+        this.#forbiddenUntil = performance.now() + FORBIDDEN_MS;
       }
     }
     // A key belongs to one route.
@@ -111,7 +110,7 @@ export class Exchange {
 
   /** A faster `complete` for a plain success. After any problem it calls `retry`, which must use `complete`. */
   succeed({ id, lease_token }: Lease, resolve: () => void, retry: () => void): void {
-    if (this.#unsupportedUntil > 0 && performance.now() < this.#unsupportedUntil) return retry();
+    if (this.#forbiddenUntil > 0 && performance.now() < this.#forbiddenUntil) return retry();
     // A UUID and a number need no escaping.
     const json = `{"id":"${id}","completion":{"outcome":"succeeded","lease_token":"${lease_token}"}}`;
     this.#queues.completion.push({ json, bytes: json.length, sendAlone: retry, resolve, reject: retry });
@@ -131,7 +130,7 @@ export class Exchange {
 
   #enqueue(part: Part, id: string, body: object, post: (call: Call) => Promise<Exchanged>): Promise<Exchanged> {
     const sendAlone = () => post({ target: id, body: JSON.stringify(body), timeoutMs: this.#timeoutMs(part) });
-    if (performance.now() < this.#unsupportedUntil) return sendAlone();
+    if (performance.now() < this.#forbiddenUntil) return sendAlone();
     return new Promise((resolve, reject) => {
       const json = JSON.stringify({ id, [part]: body });
       const bytes = Buffer.byteLength(json);
@@ -189,7 +188,7 @@ export class Exchange {
         return response.items;
       } catch (error) {
         if (isPermanent(error)) {
-          if (UNSUPPORTED_STATUSES.includes(error.status)) this.#unsupportedUntil = performance.now() + UNSUPPORTED_MS;
+          if (error.status === 403) this.#forbiddenUntil = performance.now() + FORBIDDEN_MS;
           for (const pending of batch) pending.sendAlone();
           return [];
         }

@@ -32,7 +32,6 @@ const nodes = new Nodes(connection);
 
 const attempts = new JobTable<Attempt>();
 const draining = new AbortController();
-let isInterrupted = false;
 let nextJob = 1;
 let reserved = 0;
 let capacity = hasPool ? 0 : concurrency;
@@ -98,7 +97,6 @@ function receive(message: ToLeaseThread): void {
       draining.abort();
       return wake();
     case "interrupt":
-      isInterrupted = true;
       return attempts.values().forEach((attempt) => attempt.stop("shutdown"));
   }
 }
@@ -163,13 +161,7 @@ function start(items: Schemas["LeasedJob"][]): void {
     const attempt = new Attempt(job, execution, new JobFlag(flags, index), receivedAt, environment);
     attempts.add(attempt);
     if (execution.lease_ms < leaseMs / 6) attempt.watch();
-    if (!isDraining) return;
-    void attempt.handBack().then((isReturned) => {
-      if (isReturned) return;
-      // An older node cannot take the job back, and running it is better than letting its lease expire.
-      if (isInterrupted) attempt.stop("shutdown");
-      post({ type: "start", firstJob: job, jobs: pack([execution]), flags: flags.subarray(index) });
-    });
+    if (isDraining) void attempt.handBack();
   });
 }
 

@@ -382,7 +382,7 @@ async fn apply_atomically(
     let is_dry = stage == Stage::DryRun;
     let ids: Vec<&String> = to_prune.iter().map(|(id, _)| id).collect();
     let mut body = json!({ "tasks": tasks, "delete": ids });
-    // An older node refuses the field.
+    // A node of 0.5.0 refuses the field.
     if force {
         body["force"] = true.into();
     }
@@ -434,8 +434,6 @@ fn unchecked(obstacle: &str) -> Failure {
 fn obstacle(problem: &Problem) -> Option<&'static str> {
     match (problem.status, problem.code.as_str()) {
         _ if !problem.errors.is_empty() => None,
-        (404 | 405, _) => Some("the node runs an older release"),
-        (409, "unprepared") => Some("the cluster still writes an older format"),
         (413, _) | (422, "limit_reached") => Some(TOO_LARGE),
         // A 403 for a single task names that task in `errors`.
         (403, _) => Some("this token may not call apply_tasks"),
@@ -537,10 +535,6 @@ mod tests {
     #[test]
     fn only_a_rejection_of_the_atomic_request_falls_back_to_single_changes() {
         let falls_back = |status, body: &str| obstacle(&Problem::read(status, body)).is_some();
-        assert!(
-            falls_back(405, r#"{"code": "method_not_allowed"}"#),
-            "an older node treats `apply` as an id"
-        );
         assert!(falls_back(422, r#"{"code": "limit_reached"}"#));
         assert!(!falls_back(422, r#"{"code": "limit_reached", "errors": [{"pointer": "/tasks/0"}]}"#));
         assert!(!falls_back(403, r#"{"code": "forbidden", "errors": [{"pointer": "/delete/0"}]}"#));

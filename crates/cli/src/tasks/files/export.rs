@@ -84,7 +84,6 @@ impl ExportCommand {
                     );
                     continue;
                 }
-                // Earlier releases refuse a file with this key.
                 Ok(settings) if kind == SettingKind::Grant && settings.is_empty() => continue,
                 settings => settings?,
             };

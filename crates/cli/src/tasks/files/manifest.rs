@@ -88,7 +88,7 @@ impl Manifest {
         refusal(problem, &|pointer, text| self.error(pointer, text))
     }
 
-    /// Locates the warnings of a node. Those of older nodes have no name, so no comment silences them.
+    /// Locates the warnings of a node. No comment silences a warning whose name this release does not know.
     pub(crate) fn located_warnings(&self, warnings: &[String]) -> Vec<String> {
         let mut named = Vec::new();
         let mut located = Vec::new();

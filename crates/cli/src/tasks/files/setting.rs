@@ -106,12 +106,6 @@ impl SettingKind {
                 return Err(Failure::stopped(problem.reason())
                     .advise(format!("{alternative}, or use an API key without limits")));
             }
-            // Nodes of earlier releases have no hooks or grants.
-            Err(Failure::Refused(problem))
-                if problem.status == 404 && matches!(self, Self::Hook | Self::Grant) =>
-            {
-                Vec::new()
-            }
             items => items?,
         };
         items.into_iter().map(|item| Setting::new(self, Origin::named("the node's response"), item)).collect()
@@ -219,7 +213,7 @@ impl Setting {
         });
         if self.id.kind == SettingKind::Calendar {
             fields.remove("state");
-            // An older node does not return it.
+            // A file may omit it.
             fields.entry("enforce").or_insert(false.into());
         }
         if self.id.kind == SettingKind::Pool {

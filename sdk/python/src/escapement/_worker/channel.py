@@ -13,7 +13,7 @@ from .direct import DirectExchange
 from .upload import Upload
 
 REPORTS_MAX = 1000
-# How long to use single calls before trying `exchange` again, because nodes are upgraded under a running worker.
+# How long to use single calls before trying `exchange` again, because the key may be replaced under a running worker.
 FALLBACK_SECONDS = 60
 
 
@@ -51,9 +51,9 @@ class Channel:
             except ApiError as error:
                 if error.retryable:
                     raise
-                # An older node, or a key that is limited to other calls. Any other error can be the fault of
+                # A key that is limited to other calls gets 403. Any other error can be the fault of
                 # one report, such as a huge result, and single calls keep it from failing the others.
-                if error.status in (403, 404, 405):
+                if error.status == 403:
                     self.fallback_until = time.monotonic() + FALLBACK_SECONDS
         return list(self.threads.map(self.send_singly, request["reports"])), []
 

@@ -71,7 +71,7 @@ class Lease:
         self.extend(now, execution["lease_ms"])
 
     def start(self) -> None:
-        self.has_started, self.finished_at, self.completion = True, None, None
+        self.has_started = True
         self.send("start", self.execution)
 
     def finish(self, completion: Any) -> None:
@@ -193,7 +193,6 @@ class Lease:
             self.skips_output, self.report_due = True, 0
 
     def on_upload_error(self, error: EscapementError, *, is_repeated: bool) -> None:
-        # Not `_is_stale`: an older node responds with `not_found`, because it lacks the route.
         if isinstance(error, ApiError) and error.status == 409:
             self.on_completion_error(error, is_repeated=is_repeated)
         elif is_refusal(error) or self.finished_for(UPLOAD_SECONDS_MAX):
@@ -202,10 +201,7 @@ class Lease:
             self.warn(f"cannot upload the job's files, retrying: {error}")
 
     def fail_without_files(self, error: EscapementError) -> None:
-        hint = (
-            " (the node may be too old to accept files)" if isinstance(error, ApiError) and error.status == 404 else ""
-        )
-        message = truncate(f"the job's files were not stored{hint}: {error}", ERROR_BYTES_MAX // 4)
+        message = truncate(f"the job's files were not stored: {error}", ERROR_BYTES_MAX // 4)
         self.warn(message)
         self.files = None
         if self.completion["outcome"] == "succeeded":
@@ -219,24 +215,12 @@ class Lease:
         is_invalid = isinstance(error, ApiError) and error.status in (400, 413, 422)
         outcome = self.completion["outcome"]
         fields = {name for name, value in self.completion.items() if value is not None}
-        if is_invalid and outcome == "not_started" and "error" in fields:
-            # An older node takes the job back only without a reason.
-            self.finish({"outcome": "not_started"})
-        elif is_invalid and not self.has_started:
-            # An older node cannot take the job back, and an expired lease would lose one that runs at most once.
-            self.start()
-        elif is_invalid and outcome in ("interrupted", "not_started"):
-            self.warn("this node cannot take jobs back, so the lease has to expire")
-            self.is_released = True
-        elif is_invalid and fields - {"outcome", "error", "failure"}:
+        if is_invalid and fields - {"outcome", "error", "failure"}:
             self.warn(f"cannot report the outcome: {error}")
             message = truncate(f"the job's outcome was rejected: {error}", ERROR_BYTES_MAX)
             # A job whose result is too large has done its work, and must not run again.
             failure = PERMANENT_FAILURE if outcome == "succeeded" else self.completion.get("failure")
             self.finish({"outcome": "failed", "error": message, "failure": failure})
-        elif is_invalid and self.completion.get("failure") == PERMANENT_FAILURE:
-            self.warn("this cluster knows no permanent failures, so the job may be retried")
-            self.finish({**self.completion, "failure": None})
         else:
             # A repeated completion is stale if the first one arrived. The cluster may have recorded a timeout itself.
             if not (_is_stale(error) and (is_repeated or self.completions_sent > 1 or self.is_timed_out)):

@@ -145,7 +145,7 @@ class Sidecar:
             lease = self.waiting[0]
             may_start = not (self.draining.is_set() or lease.is_lost or lease.is_cancelled)
             if lease.id in self.running:
-                # An attempt can outlast its lease, and an older node does not wait for it after a timeout.
+                # An attempt can outlast its lease.
                 lease.finish({"outcome": "not_started", "error": "an earlier attempt still runs in this worker"})
                 self.job_finished.notify()
             elif may_start and len(self.running) < self.slots:
