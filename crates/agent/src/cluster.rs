@@ -12,6 +12,7 @@ use escapement_client::connection::is_loopback;
 use escapement_client::failure::{Failure, with_causes};
 use escapement_client::members::{KnownMembers, MEMBERS_HEADER};
 use escapement_client::problem::{self, Subcode};
+use escapement_client::release::ReleaseCheck;
 use escapement_domain::encoding::codec;
 use escapement_domain::hosts::protocol::{MESSAGE_BYTES_MAX, SyncRequest, SyncResponse};
 use escapement_node::clock::{SystemClock, SystemEntropy};
@@ -47,6 +48,7 @@ const MEMBERS_FILE: &str = "members.json";
 /// The nodes that an agent was given, and those that it has learned.
 pub(crate) struct Nodes {
     endpoints: Mutex<(Client, Rotation)>,
+    releases: ReleaseCheck,
     /// The end of the [`BUSY_PERIOD`].
     busy_until: Mutex<Duration>,
     /// Signalled when the [authorities](Self::authorities) may have changed.
@@ -123,7 +125,12 @@ impl Nodes {
         let known = KnownMembers::load(data.join(MEMBERS_FILE), addresses, ca_file.is_some());
         let rotation = Rotation::new(known, usize::from(SystemEntropy.bits() as u16));
         let endpoints = Mutex::new((client, rotation));
-        Ok(Self { endpoints, busy_until: Mutex::default(), addresses_changed: Notify::new() })
+        Ok(Self {
+            endpoints,
+            releases: ReleaseCheck::default(),
+            busy_until: Mutex::default(),
+            addresses_changed: Notify::new(),
+        })
     }
 
     /// Uses the addresses and certificates of `other` from the next request on.
@@ -222,7 +229,17 @@ impl Nodes {
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(["api", "agent"]).extend(path);
         }
-        let error = match build(&client, url).header(MEMBERS_HEADER, "?").send().await {
+        let sent = build(&client, url).header(MEMBERS_HEADER, "?").send().await;
+
+        // A join is not authenticated. An older node counts as unavailable, so running attempts continue.
+        if let Ok(response) = &sent
+            && !(path == ["join"] && response.status().is_success())
+            && let Err(older) = self.releases.check(&client, &address, response).await
+        {
+            return Err(RequestError::Unavailable(format!("{address}: {older}; {}", older.remedy())));
+        }
+
+        let error = match sent {
             Ok(response) if response.status().is_success() => {
                 self.note_success(&address, &response);
                 return Ok(response);
@@ -334,5 +351,34 @@ impl Cluster for HttpCluster {
             guard.at = response.is_err().then_some(Duration::ZERO);
             response
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_older_node_is_unavailable_and_named_with_its_version() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+        let data = tempfile::tempdir().unwrap();
+        let nodes = Nodes::new(vec![address], None, data.path()).unwrap();
+        let serve = async {
+            for body in ["", r#"{"info": {"version": "0.4.0"}}"#] {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                assert!(stream.read(&mut [0; 4_096]).await.unwrap() > 0);
+                let response =
+                    format!("HTTP/1.1 200 OK\r\nx-correlation-id: c\r\nconnection: close\r\n\r\n{body}");
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        };
+
+        let (sent, ()) = tokio::join!(nodes.send(&["sync"], |client, url| client.post(url)), serve);
+        let Err(RequestError::Unavailable(error)) = sent else { panic!("{sent:?}") };
+        assert!(error.contains("runs release 0.4.0") && error.contains("upgrade the cluster"), "{error}");
     }
 }

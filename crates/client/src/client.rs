@@ -30,6 +30,7 @@ use crate::event_stream::EventStream;
 use crate::failure::{Failure, with_causes};
 use crate::members::{KnownMembers, MEMBERS_HEADER};
 use crate::problem::Problem;
+use crate::release::ReleaseCheck;
 use crate::response::ApiResponse;
 use crate::screen::note;
 use crate::selection::Selection;
@@ -198,6 +199,7 @@ pub struct Client {
     nodes: Option<Arc<Nodes>>,
     notices: Option<Arc<Notices>>,
     members: Option<Arc<Mutex<KnownMembers>>>,
+    releases: Arc<ReleaseCheck>,
     ca_file: Option<Arc<Path>>,
     read_only: bool,
     checks_status: bool,
@@ -248,6 +250,7 @@ impl Client {
             nodes: None,
             notices: None,
             members: None,
+            releases: Arc::default(),
             ca_file: connection.ca_file.as_deref().map(Into::into),
             read_only: connection.read_only,
             checks_status: false,
@@ -476,6 +479,7 @@ impl Client {
             return Err(self.no_response(request, "timed out".into()));
         };
         let response = response.map_err(|error| self.failure(request, &error))?;
+        self.check_release(request, &response).await?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
@@ -506,7 +510,7 @@ impl Client {
         let builder = self.http.request(request.method.clone(), url).headers(request.headers.clone());
         let builder =
             self.correlation_id.iter().fold(builder, |builder, id| builder.header("x-correlation-id", id));
-        let builder = self.members.iter().fold(builder, |builder, _| builder.header(MEMBERS_HEADER, "?"));
+        let builder = builder.header(MEMBERS_HEADER, "?");
         Ok(match &request.body {
             Some((kind, body)) => builder.header(CONTENT_TYPE, *kind).body(body.clone()),
             None => builder,
@@ -516,6 +520,7 @@ impl Client {
     async fn send(&self, request: &Request) -> Result<(StatusCode, Option<Duration>, Bytes), Failure> {
         let sending = self.builder(request)?.timeout(request.timeout).send();
         let response = sending.await.map_err(|error| self.failure(request, &error))?;
+        self.check_release(request, &response).await?;
         if let Some(Ok(mut known)) = self.members.as_deref().map(Mutex::lock) {
             // In a read-only home directory, a context has only its configured addresses.
             let _ = known.learn(&self.address, response.headers());

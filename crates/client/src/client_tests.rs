@@ -196,3 +196,47 @@ async fn a_stream_leaves_a_node_that_has_stopped_responding() {
     assert_eq!(tokio::time::timeout(RESPONSE_TIMEOUT * 3, events.expect("open").next()).await, Ok(None));
     client.execute_once(&request).await.expect("the other node responds");
 }
+
+const UNCONFIRMED: &str = "HTTP/1.1 200 OK\r\nx-correlation-id: c\r\nconnection: close\r\n\r\n{}";
+const NO_ROUTE: &str = "HTTP/1.1 404 X\r\nx-correlation-id: c\r\nconnection: close\r\n\r\n{}";
+const OLDER_DESCRIPTION: &str =
+    "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"info\":{\"version\":\"0.4.0\"}}";
+
+#[tokio::test]
+async fn an_older_node_is_named_with_its_version_and_the_remedy() {
+    let expected = "error: the node runs release 0.4.0, but this program needs 0.5.0 or later\n  \
+                    next: upgrade the cluster, or use the program of release 0.4.0\n";
+    for (request, response) in [(Request::get(["api"]), UNCONFIRMED), (Request::post(["api"]), NO_ROUTE)] {
+        let (address, served) = node([response, OLDER_DESCRIPTION].repeat(2)).await;
+        let client = client(address);
+        let failures = [
+            client.execute(&request).await.expect_err("older"),
+            client.begin(&request).await.expect_err("older"),
+        ];
+        assert_eq!(failures.map(|failure| failure.error_text().expect("a text")), [expected; 2]);
+        assert!(served.await.expect("served")[1].starts_with("GET /prefix/openapi.json "));
+    }
+}
+
+#[tokio::test]
+async fn a_version_is_requested_only_in_doubt_and_only_once() {
+    const CONFIRMED: &str =
+        "HTTP/1.1 200 OK\r\nx-correlation-id: c\r\nx-escapement-members: a:1\r\nconnection: close\r\n\r\n{}";
+    const DESCRIPTION: &str =
+        "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"info\":{\"version\":\"0.10.0\"}}";
+    for first in [&[CONFIRMED][..], &[UNCONFIRMED, DESCRIPTION], &[UNCONFIRMED, NO_ROUTE]] {
+        let (address, served) = node([first, &[NO_ROUTE, DONE]].concat()).await;
+        let client = client(address);
+        let request = Request::get(["api"]);
+        client.execute(&request).await.expect("done");
+        assert!(matches!(client.execute(&request).await, Err(Failure::Refused(_))));
+        client.execute(&request).await.expect("done");
+        assert!(served.await.expect("served")[0].contains(MEMBERS_HEADER));
+    }
+}
+
+#[tokio::test]
+async fn a_change_that_an_older_node_has_accepted_is_no_failure() {
+    let (address, _) = node(vec![UNCONFIRMED, OLDER_DESCRIPTION]).await;
+    client(address).execute(&Request::post(["api"])).await.expect("done");
+}

@@ -17,6 +17,7 @@ pub mod format;
 pub mod members;
 pub mod problem;
 pub mod progress;
+pub mod release;
 pub mod response;
 pub mod screen;
 pub mod selection;

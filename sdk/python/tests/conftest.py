@@ -72,9 +72,11 @@ def python(cluster):
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         self.server.requests.put((self.headers, self.rfile.read(int(self.headers["Content-Length"] or 0))))
-        # None closes the connection without a response.
+        # A response is a status, a body and the names of headers. None closes the connection without one.
         if response := self.server.responses.pop(0) if self.server.responses else (200, {}):
             self.send_response(response[0])
+            for name in response[2:]:
+                self.send_header(name, "x")
             self.end_headers()
             self.wfile.write(json.dumps(response[1]).encode())
 

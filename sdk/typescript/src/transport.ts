@@ -4,6 +4,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { canDispatch, dispatch } from "./dispatch.js";
 import { ApiError, ConnectionError } from "./errors.js";
+import { MEMBERS_HEADER, ReleaseCheck } from "./release.js";
 
 /** Stands for the chosen node in the URL of a request. It is never contacted. */
 export const ANY_NODE = "http://escapement.invalid";
@@ -44,6 +45,7 @@ type Send<Head> = (url: string, request: Outgoing, timeoutMs: number) => Promise
 
 export class Transport {
   readonly #addresses: readonly string[];
+  readonly #releases = new ReleaseCheck();
   #current = 0;
 
   constructor(addresses: readonly string[]) {
@@ -53,6 +55,7 @@ export class Transport {
   async fetch(request: Request, timeouts: Timeouts): Promise<Response> {
     const { method, headers, signal } = request;
     const [path, body] = [request.url.slice(ANY_NODE.length), request.body && (await request.arrayBuffer())];
+    if (method === "GET") headers.set(MEMBERS_HEADER, "?");
     const isRepeatable = ["GET", "HEAD"].includes(method) || headers.has("idempotency-key");
     const { response, content } = await this.#deliver({ method, path, headers, body, signal, isRepeatable }, timeouts, send);
     if (content) return new Response(content, response);
@@ -79,8 +82,13 @@ export class Transport {
     const first = this.#current;
     for (let tries = 1; ; tries++) {
       const node = (first + tries - 1) % count;
-      const outcome = await sendOnce(this.#addresses[node] + request.path, request, timeoutMs);
+      const address = this.#addresses[node] ?? "";
+      const outcome = await sendOnce(address + request.path, request, timeoutMs);
       const response = outcome instanceof ConnectionError ? undefined : outcome.response;
+      if (response) {
+        const hasHeader = (name: string) => response.headers.get(name) !== null;
+        await this.#releases.check(address, { method: request.method, path: request.path, status: response.status, hasHeader });
+      }
       if (!(outcome instanceof ConnectionError || TRANSIENT_STATUSES.has(outcome.response.status))) return outcome;
       if (this.#current === node) this.#current = (node + 1) % count;
 

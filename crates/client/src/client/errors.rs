@@ -1,4 +1,4 @@
-//! Explains why a request got no response.
+//! Explains why a request got no response, or none that can be trusted.
 
 use std::error::Error as _;
 
@@ -8,6 +8,20 @@ use crate::failure::{CONNECTION_REFUSED, Failure};
 pub(super) const CA_ADVICE: &str = "pass the certificate of the cluster's CA with --ca-file or ESCAPEMENT_CA_FILE, or add --context NAME if a context has it";
 
 impl Client {
+    /// Fails if the response is from a node that is too old. A change that has taken effect is never reported as a failure.
+    pub(super) async fn check_release(
+        &self,
+        request: &Request,
+        response: &reqwest::Response,
+    ) -> Result<(), Failure> {
+        let is_authenticated = request.path.first().is_some_and(|part| part == "api");
+        if !is_authenticated || request.is_change() && response.status().is_success() {
+            return Ok(());
+        }
+        let checked = self.releases.check(&self.http, &self.address, response).await;
+        checked.map_err(|older| Failure::stopped(&older).advise(older.remedy()))
+    }
+
     pub(super) fn failure(&self, request: &Request, error: &reqwest::Error) -> Failure {
         let reason = root_cause(error);
         if !error.is_connect() {

@@ -54,6 +54,7 @@ class Client(_BaseClient):
         while True:
             try:
                 response = self._http.send(exchange.request(), stream=exchange.stream)
+                self._check_release(exchange.address, response)
                 if response.is_success:
                     return response
                 response.read()
@@ -61,6 +62,14 @@ class Client(_BaseClient):
             except httpx.RequestError as error:
                 delay = exchange.retry_delay(error)
             time.sleep(delay)
+
+    def _check_release(self, address: str, response: httpx.Response) -> None:
+        if request := self._connection.releases.request(address, response):
+            try:
+                self._connection.releases.check(address, self._http.send(request))
+            except BaseException:
+                response.close()
+                raise
 
     def _send(self, call: Call[Any]) -> Any:
         exchange = Exchange(self._connection, call)
@@ -108,6 +117,7 @@ class AsyncClient(_BaseClient):
         while True:
             try:
                 response = await self._http.send(exchange.request(), stream=exchange.stream)
+                await self._check_release(exchange.address, response)
                 if response.is_success:
                     return response
                 await response.aread()
@@ -115,6 +125,14 @@ class AsyncClient(_BaseClient):
             except httpx.RequestError as error:
                 delay = exchange.retry_delay(error)
             await asyncio.sleep(delay)
+
+    async def _check_release(self, address: str, response: httpx.Response) -> None:
+        if request := self._connection.releases.request(address, response):
+            try:
+                self._connection.releases.check(address, await self._http.send(request))
+            except BaseException:
+                await response.aclose()
+                raise
 
     async def _send(self, call: Call[Any]) -> Any:
         exchange = Exchange(self._connection, call)

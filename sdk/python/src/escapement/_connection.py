@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import TypedDict
 from urllib.parse import urlsplit
 
+from ._release import ReleaseCheck
+
 DEVELOPMENT_TOKEN_FILE = "data/admin.token"
 
 
@@ -35,6 +37,7 @@ class Connection:
             raise ValueError("give either token or token_file")
         self.is_local = all(url.hostname in ("127.0.0.1", "::1", "localhost") for url in urls)
         self.address = self.addresses[0]
+        self.releases = ReleaseCheck()
         self.timeout = options.get("timeout", 10.0)
         self.retry_for = options.get("retry_for", 30.0)
         self.options = options.copy()

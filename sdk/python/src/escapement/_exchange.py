@@ -18,6 +18,7 @@ from ._connection import Connection
 from ._context import current
 from ._encoding import encode
 from ._errors import ApiError, EscapementError, TimerFired, Unreachable
+from ._release import MEMBERS_HEADER
 
 RETRY_SECONDS_MIN = 0.05
 RETRY_SECONDS_MAX = 1.0
@@ -38,6 +39,7 @@ class Exchange:
             self.path += f"{'&' if '?' in self.path else '?'}{query}"
         self.headers = httpx.Headers({name: str(value) for name, value in call.headers.items() if value is not None})
         self.headers.setdefault("Accept", call.accept)
+        self.headers[MEMBERS_HEADER] = "?"
         if "Idempotency-Key" in call.headers:
             self.headers.setdefault("Idempotency-Key", str(uuid.uuid4()))
         if (context := current.get()) is not None:

@@ -5,6 +5,7 @@
 import type { Connection } from "../client.js";
 import { ApiError, ConnectionError } from "../errors.js";
 import type { paths } from "../generated/api.js";
+import { ReleaseCheck } from "../release.js";
 import { problemOf, TRANSIENT_STATUSES } from "../transport.js";
 import { Sockets, type Reply } from "./sockets.js";
 
@@ -34,6 +35,7 @@ export class Nodes {
   /** The number of tries that got no response, or a transient error. Each may have taken effect. */
   failures = 0;
   #current = 0;
+  readonly #releases = new ReleaseCheck();
   readonly #sockets = new Map<string, Sockets>();
   readonly #plainAddresses = new Set<string>();
 
@@ -105,7 +107,9 @@ export class Nodes {
         response.setEncoding("utf8").on("data", (chunk: string) => (text += chunk));
         response.on("error", fail).on("end", () => {
           clearTimeout(timer);
-          resolve({ status: response.statusCode ?? 0, text });
+          const status = response.statusCode ?? 0;
+          const observed = { method: "POST", path: route, status, hasHeader: (name: string) => name in response.headers };
+          this.#releases.check(address, observed).then(() => resolve({ status, text }), reject);
         });
       });
       request.end(call.body);
