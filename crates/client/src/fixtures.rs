@@ -37,6 +37,7 @@ pub fn execution<T: DeserializeOwned>(fields: Value) -> T {
     let required = json!({
         "id": "e1", "task_id": "t1", "run_id": "e1", "task_version": 1, "tenant": "acme", "trigger": "schedule",
         "status": "failed", "scheduled_at": AT, "attempt": 1, "attempts": [], "log_index": 9, "correlation_id": "c",
+        "is_workflow": false,
     });
     merged(required, fields)
 }

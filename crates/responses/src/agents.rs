@@ -62,11 +62,8 @@ pub struct Agent {
     /// When it last went online or offline.
     pub changed_at: String,
     /// Its problems, each with a description: `blocked` and `unresponsive`, which keep work from it, and `duplicated`.
-    #[serde(default)]
-    #[schema(required = true)]
     pub problems: BTreeMap<String, String>,
     /// The execution that ended on it last; null for a node.
-    #[serde(default)]
     #[schema(required = true)]
     pub last_result: Option<AgentResult>,
     /// When its drain ends automatically.
@@ -127,8 +124,6 @@ pub struct JoinToken {
     /// How many more agents may join with it.
     pub uses: u32,
     /// The names that they may have; empty if it fixes none.
-    #[serde(default)]
-    #[schema(required = true)]
     pub names: Vec<String>,
 }
 

@@ -164,8 +164,6 @@ pub struct ReloadedConfiguration {
     #[schema(example = json!(["raft.heartbeat"]))]
     pub needs_restart: Vec<String>,
     /// Problems with the configuration and the TLS files that are now in effect.
-    #[serde(default)]
-    #[schema(required = true)]
     pub warnings: Vec<String>,
 }
 

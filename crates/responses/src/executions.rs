@@ -47,8 +47,6 @@ pub struct Execution {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub called_execution_id: Option<String>,
     /// Whether it is the run of a workflow, whose steps `GET /api/runs/{id}` lists.
-    #[serde(default)]
-    #[schema(required = true)]
     pub is_workflow: bool,
     /// The name of its step, if it is a step of a workflow.
     #[schema(required = true)]

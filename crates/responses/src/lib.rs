@@ -3,7 +3,7 @@
 //! The server serializes these types, the OpenAPI document is derived from them, and the CLI deserializes
 //! them. The doc comments of the types and their fields are the descriptions in that document.
 //!
-//! Invariant: a response of an older or newer release can be deserialized. Unknown fields are ignored, an
+//! Invariant: a response of the last or a newer release can be deserialized. Unknown fields are ignored, an
 //! enum field is an [`OpenEnum`], and a field that is added later is an `Option` or has `#[serde(default)]`.
 //! Does not contain: HTTP, or request bodies, which are declared next to their validation.
 

@@ -43,9 +43,7 @@ fn a_channel_or_trigger_of_an_unknown_type_is_read() {
 }
 
 #[test]
-fn fields_that_the_first_release_lacks_are_optional() {
-    let reloaded = json!({ "node": 1, "file": "f", "taken_over": ["a"], "needs_restart": [] });
-    assert!(read::<ReloadedConfiguration>(&reloaded).warnings.is_empty());
+fn a_secret_needs_no_scope() {
     let secret = json!({ "name": "s", "version": 1, "updated_at": AT, "updated_by": "ada" });
     assert!(read::<Secret>(&secret).allow.is_none());
 }
@@ -72,7 +70,7 @@ fn a_lease_keeps_the_raw_json_of_its_execution() {
         "id": "e", "task_id": "t", "run_id": "e", "task_version": 1, "tenant": "acme", "trigger": "manual",
         "status": "running", "scheduled_at": AT, "attempt": 2, "attempts": [], "retry_items": [7],
         "log_index": 9, "correlation_id": "c", "payload": { "a": 1 }, "lease_token": "l", "lease_until": AT,
-        "lease_ms": 5, "traceparent": "p",
+        "lease_ms": 5, "is_workflow": false, "traceparent": "p",
     }));
     assert_eq!(leased.execution.retry_items.expect("items").get(), "[7]");
     assert_eq!(leased.payload.expect("a payload").get(), r#"{"a":1}"#);

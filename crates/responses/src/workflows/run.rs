@@ -108,8 +108,6 @@ pub struct Step {
     #[schema(required = true)]
     pub name: Option<String>,
     /// The names of the steps that it needs.
-    #[serde(default)]
-    #[schema(required = true)]
     pub needs: Vec<String>,
     /// The items of its matrix; null if it has none, or until they are determined.
     #[schema(required = true)]

@@ -213,8 +213,6 @@ impl Setting {
         });
         if self.id.kind == SettingKind::Calendar {
             fields.remove("state");
-            // A file may omit it.
-            fields.entry("enforce").or_insert(false.into());
         }
         if self.id.kind == SettingKind::Pool {
             fields.entry("members").or_insert(json!([]));
