@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use escapement_actors::event_log::EventLog;
-use escapement_cli::secrets::master_key::MasterKeyOptions;
+use escapement_cli::context::master_key::MasterKeyOptions;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::runtime;

@@ -11,9 +11,9 @@ use escapement_audit::ReplayUntil;
 use escapement_audit::backup::{
     Backup, RestoreError, RestoreExtras, RestoreOptions, RestoreTarget, Restored, restore,
 };
-use escapement_cli::audit::parse_until;
-use escapement_cli::cluster::download::unusable;
-use escapement_cli::secrets::master_key::MasterKeyOptions;
+use escapement_cli::admin::cluster::download::unusable;
+use escapement_cli::context::master_key::MasterKeyOptions;
+use escapement_cli::insight::audit::parse_until;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use escapement_cli::secrets::master_key::{ADVICE, MasterKeyOptions};
+use escapement_cli::context::master_key::{ADVICE, MasterKeyOptions};
 use escapement_client::failure::Failure;
 use escapement_client::runtime;
 use escapement_client::screen::Screen;

@@ -18,7 +18,7 @@ use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Executors, Finished, OutputChunk, OutputSink,
 };
-use escapement_cli::tasks::trial::{NodeEvent, TemporaryNode};
+use escapement_cli::runs::trial::{NodeEvent, TemporaryNode};
 use escapement_client::failure::{Failure, with_causes};
 use escapement_client::screen::note;
 use escapement_domain::base::identifier::{ExecutionId, NodeId};

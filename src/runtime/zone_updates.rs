@@ -15,7 +15,7 @@ pub(super) fn adopt_newest_zone_data(sources: &ZoneSources) {
     for unusable in sources.adopt_newest() {
         tracing::warn!("{unusable}");
     }
-    let source = escapement_cli::cluster::zone_source_label(zone_data_source());
+    let source = escapement_cli::admin::cluster::zone_source_label(zone_data_source());
     tracing::info!(version = zone_data_version(), source, "loaded time zone data");
 }
 

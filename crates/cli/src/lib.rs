@@ -1,4 +1,4 @@
-//! The commands that call a node or work on files, in a folder for each feature.
+//! The commands that call a node or work on files, in a folder for each of the service's areas.
 //!
 //! Invariant: standard output carries only the result. Does not contain: task and schedule rules, which are in the
 //! domain crate; commands that need a node's configuration, which are in the binary.
@@ -9,26 +9,11 @@
     reason = "the binary parses and runs commands, and does not read their arguments"
 )]
 
-pub mod access;
-pub mod agents;
-mod alerts;
-mod arguments;
-pub mod audit;
-mod changes;
-pub mod cluster;
-pub mod contexts;
-mod executions;
-mod hooks;
-pub mod ledger;
-mod limits;
-pub mod monitors;
+pub mod admin;
+pub mod context;
+pub mod insight;
+pub mod monitoring;
 pub mod node_command;
-mod notifications;
-mod reports;
-pub mod schedules;
-pub mod secrets;
-mod shards;
+pub mod runs;
 pub mod tasks;
-mod test_results;
-mod timers;
-mod workflows;
+pub mod workers;

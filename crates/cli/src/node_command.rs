@@ -6,18 +6,19 @@ use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 
-use crate::access::{grant, tenant, user};
-use crate::audit::legal_hold;
-use crate::executions::{execution, logs, overview};
-use crate::limits::{breaker, concurrency, quota};
-use crate::notifications::notification;
-use crate::reports::{report, statistics};
-use crate::schedules::calendar;
-use crate::secrets::secret;
+use crate::admin::access::{grant, tenant, user};
+use crate::insight::audit::legal_hold;
+use crate::insight::reports::{report, statistics};
+use crate::monitoring::notifications::notification;
+use crate::monitoring::{alerts, overview};
+use crate::runs::executions::{execution, logs};
+use crate::runs::test_results;
+use crate::runs::workflows::{approval, publication, run};
 use crate::tasks::files::{apply, export};
+use crate::tasks::schedules::calendar;
 use crate::tasks::task::{self, TaskCommand};
-use crate::workflows::{approval, publication, run};
-use crate::{alerts, test_results, timers};
+use crate::tasks::{secret, timers};
+use crate::workers::limits::{breaker, concurrency, quota};
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
@@ -25,11 +26,11 @@ pub enum NodeCommand {
     Statistics(statistics::StatisticsOptions),
     Report(report::ReportOptions),
     Logs(logs::TaskLogsOptions),
-    Exec(Box<crate::agents::exec::ExecCommand>),
+    Exec(Box<crate::workers::agents::exec::ExecCommand>),
     Apply(apply::ApplyCommand),
-    Changes(crate::changes::ChangesCommand),
-    Undo(crate::changes::UndoCommand),
-    Why(crate::executions::why::WhyCommand),
+    Changes(crate::admin::changes::ChangesCommand),
+    Undo(crate::admin::changes::UndoCommand),
+    Why(crate::runs::executions::why::WhyCommand),
     Export(export::ExportCommand),
     Approve(approval::ApproveCommand),
     Reject(approval::RejectCommand),
@@ -62,7 +63,7 @@ pub enum NodeCommand {
     Alert(alerts::AlertCommand),
     /// Manage hooks: URLs at which GitHub and other systems publish events
     #[command(subcommand)]
-    Hook(crate::hooks::HookCommand),
+    Hook(crate::runs::hooks::HookCommand),
     /// Manage resource pools that running tasks share
     #[command(subcommand)]
     Pool(concurrency::PoolCommand),
@@ -95,7 +96,7 @@ pub enum NodeCommand {
     Approval(approval::ApprovalCommand),
     /// List and download the files that executions kept
     #[command(subcommand)]
-    Artifact(crate::executions::artifact::ArtifactCommand),
+    Artifact(crate::runs::executions::artifact::ArtifactCommand),
     /// Show test results: an execution's cases, a case's history, and flaky cases
     #[command(subcommand)]
     Tests(test_results::TestsCommand),

@@ -18,10 +18,10 @@ use serde_json::{Value, json};
 
 use super::host_options::HostOptions;
 use super::several_schedules::SeveralSchedules;
-use super::task_ref::TaskRef;
-use crate::arguments::completion::task_names;
-use crate::arguments::script::{is_standard_input, read_script};
-use crate::arguments::time_input::parse_upcoming_in;
+use crate::context::completion::task_names;
+use crate::context::script::{is_standard_input, read_script};
+use crate::context::task_ref::TaskRef;
+use crate::context::time_input::parse_upcoming_in;
 
 /// The queue for monitored jobs, which no worker serves.
 const PINGS: &str = escapement_domain::monitoring::monitor::QUEUE;

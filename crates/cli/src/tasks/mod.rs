@@ -1,21 +1,20 @@
-//! Commands that create, change, run and import tasks.
+//! Commands that create, change and import tasks, and those on their schedules, ledger, timers and secrets.
 
 pub(crate) mod definition;
 pub mod demo;
-mod earlier_run;
+pub(crate) mod document;
 pub(crate) mod editing;
 pub mod files;
 pub(crate) mod host_options;
 pub mod import;
+pub mod ledger;
 pub(crate) mod pause;
+pub mod schedules;
+pub(crate) mod secret;
 mod several_schedules;
 pub(crate) mod task;
 pub(crate) mod task_creation;
-pub(crate) mod task_ref;
-mod task_rerun;
-pub(crate) mod task_run;
 pub(crate) mod task_selection;
 pub(crate) mod task_view;
-pub mod trial;
-mod uploads;
+pub(crate) mod timers;
 pub(crate) mod versions;

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::task::changed;
 use super::task_selection::{TaskOperation, TaskSelection};
 use super::task_view::recall_notice;
-use crate::arguments::time_input::parse_upcoming;
+use crate::context::time_input::parse_upcoming;
 
 const PAUSE_EXAMPLES: &str = "Examples:
   escapement task pause nightly

@@ -25,24 +25,24 @@ use super::definition::DefinitionOptions;
 use super::editing::edit;
 use super::pause::PauseOptions;
 use super::task_creation::CreateOptions;
-use super::task_ref::TaskRef;
-use super::task_rerun::RerunOptions;
-use super::task_run::RunOptions;
 use super::task_selection::{TaskOperation, TaskSelection};
 use super::task_view::{
     Names, add_step_summary, periodic_monitor, ping_period, ping_schedule, recall_notice, sheet, table,
     with_hold_in_state,
 };
 use super::versions::VersionCommand;
-use crate::arguments::completion::task_names;
-use crate::arguments::document::TaskFile;
-use crate::arguments::listing::all_pages;
-use crate::arguments::time_input::parse_instant;
-use crate::monitors::ping;
-use crate::schedules::backfill::BackfillCommand;
-use crate::schedules::explanation;
-use crate::schedules::occurrence::OccurrenceCommand;
+use crate::context::completion::task_names;
+use crate::context::listing::all_pages;
+use crate::context::task_ref::TaskRef;
+use crate::context::time_input::parse_instant;
+use crate::monitoring::monitors::ping;
+use crate::runs::backfill::BackfillCommand;
+use crate::runs::task_rerun::RerunOptions;
+use crate::runs::task_run::RunOptions;
+use crate::tasks::document::TaskFile;
 use crate::tasks::files::VariableOptions;
+use crate::tasks::schedules::explanation;
+use crate::tasks::schedules::occurrence::OccurrenceCommand;
 
 /// Advice for a file with several tasks.
 pub(crate) const LIST_ADVICE: &str =
@@ -144,7 +144,7 @@ pub(crate) enum TaskCommand {
     #[command(after_long_help = RUN_EXAMPLES)]
     Run(RunOptions),
     /// Run a task again for a business date, with what has used its result
-    #[command(after_long_help = super::task_rerun::EXAMPLES)]
+    #[command(after_long_help = crate::runs::task_rerun::EXAMPLES)]
     Rerun(RerunOptions),
     Pause(PauseOptions),
     /// Resume a paused task; its misfire policy decides about missed fires
@@ -407,7 +407,7 @@ impl ListOptions {
             true => all_pages(client, &request).await?,
             false => client.execute(&request.query("limit", Some(self.limit))).await?,
         };
-        crate::agents::host_work::note_unknown(self.host.as_deref(), client).await;
+        crate::workers::agents::host_work::note_unknown(self.host.as_deref(), client).await;
         let listed = match screen.output {
             Output::Json => Vec::new(),
             Output::Table => response.parse::<List<_>>()?.items,

@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use super::definition::DefinitionOptions;
 use super::task::changed;
-use crate::arguments::document::TaskFile;
+use crate::tasks::document::TaskFile;
 use crate::tasks::files::VariableOptions;
 
 /// The task to create.

@@ -20,10 +20,10 @@ use serde_json::value::RawValue;
 
 use super::pause::paused;
 use super::task::{ResolvedTask, changed};
-use super::task_ref::{TaskRef, id_of};
-use super::task_run::note_role;
-use crate::arguments::completion::task_names;
-use crate::executions::holds::note_obstacle;
+use crate::context::completion::task_names;
+use crate::context::task_ref::{TaskRef, id_of};
+use crate::runs::executions::holds::note_obstacle;
+use crate::runs::task_run::note_role;
 
 /// Selects one task, or all with a label.
 #[derive(Debug, Args)]

@@ -1,0 +1,204 @@
+//! `user`: disables and enables users and service accounts, and gives their tasks to others.
+
+use clap::Subcommand;
+use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
+use escapement_client::screen::{Screen, note, short_time};
+use escapement_client::table::{Table, visible};
+use escapement_client::zone::Zone;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_responses::access::{ApiKey, DisabledUser, OwnedTask};
+use escapement_service::admin::access::input::WantedOwner;
+use serde_json::json;
+
+use crate::context::listing::ListOptions;
+
+const DISABLE_EXAMPLES: &str = "Examples:
+  escapement user disable ada
+  escapement user disable ada --keep-key ci
+
+An API key is suspended if the user has got its current secret, by creating or rotating it, also through other keys. Its tasks go on. Earlier secrets that the user has got end at once.
+
+It lists the tasks that stop. To keep them running, give them another owner with `escapement user transfer`.
+
+The user's tokens are rejected, and occurrences of the tasks they own are skipped with a reason, until `escapement user enable ada`. Executions that are already queued still run. Manual starts, retries and backfills are rejected.";
+
+const TRANSFER_EXAMPLES: &str = "Examples:
+  escapement user transfer ada --to key:deploy
+  escapement user transfer ada --to grace --task nightly
+
+The new owner must have the rights to save each task. A person's roles are known only from their token, so name an API key or yourself. The tasks keep their ids and their history.";
+
+/// Commands on users.
+#[derive(Debug, Subcommand)]
+pub(crate) enum UserCommand {
+    /// Disable a user: refuse their tokens and API keys, and stop running their tasks
+    #[command(after_long_help = DISABLE_EXAMPLES)]
+    Disable {
+        /// The `sub` claim of the user's tokens
+        #[arg(value_name = "SUBJECT")]
+        subject: String,
+        /// One of the user's API keys that keeps working; can be repeated
+        #[arg(long = "keep-key", value_name = "NAME", value_delimiter = ',')]
+        kept_keys: Vec<String>,
+    },
+    /// Enable a disabled user
+    Enable {
+        /// The `sub` claim of the user's tokens
+        #[arg(value_name = "SUBJECT")]
+        subject: String,
+    },
+    /// List disabled users
+    Disabled(ListOptions),
+    /// Give a user's tasks to another owner
+    #[command(after_long_help = TRANSFER_EXAMPLES)]
+    Transfer {
+        /// The current owner
+        #[arg(value_name = "SUBJECT")]
+        subject: String,
+        /// The new owner: an API key as `key:NAME`, or yourself
+        #[arg(long, value_name = "SUBJECT")]
+        to: String,
+        /// Only the task with this name or id; can be repeated
+        #[arg(long = "task", value_name = "TASK")]
+        tasks: Vec<String>,
+    },
+}
+
+impl UserCommand {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+        match self {
+            Self::Disable { subject, kept_keys } => {
+                let mut body = json!({ "subject": subject });
+                // Nodes of 0.5.0 reject the field.
+                if !kept_keys.is_empty() {
+                    body["keep_keys"] = json!(kept_keys);
+                }
+                let request = Request::post(["api", "disabled-users"]).with_fresh_key()?;
+                // Only a note depends on this, and `note_keys` reports if keys cannot be listed.
+                let before = all_keys(client).await.unwrap_or_default();
+                client.execute(&request.body(body.to_string())).await?;
+                note(&format!("disabled {subject}"));
+                note_stopped_tasks(&subject, client).await;
+                note_keys(&subject, &kept_keys, &before, client).await;
+                Ok(())
+            }
+            Self::Transfer { subject, to, tasks } => transfer(&subject, to, &tasks, client).await,
+            Self::Enable { subject } => {
+                client
+                    .execute(&Request::delete(["api", "disabled-users", &subject]).with_fresh_key()?)
+                    .await?;
+                note(&format!("enabled {subject}"));
+                Ok(())
+            }
+            Self::Disabled(options) => {
+                screen.list(&client.execute(&options.request("disabled-users")).await?, table)
+            }
+        }
+    }
+}
+
+pub(super) async fn tasks_of(owner: &str, client: &Client) -> Result<Vec<OwnedTask>, Failure> {
+    let mut tasks: Vec<OwnedTask> =
+        client.fetch_all(&Request::get(["api", "owners", owner, "tasks"])).await?;
+    tasks.shared_sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(tasks)
+}
+
+/// The user is disabled already, so it is no failure if the caller cannot read tasks.
+pub(super) async fn note_stopped_tasks(owner: &str, client: &Client) {
+    match tasks_of(owner, client).await {
+        Ok(tasks) if tasks.is_empty() => {}
+        Ok(tasks) => {
+            note("these tasks no longer run:");
+            for task in &tasks {
+                note(&format!("  {}", visible(&task.name)));
+            }
+            note(&format!("give them another owner with `escapement user transfer {owner} --to OWNER`"));
+        }
+        Err(failure) => note(&format!("cannot list the tasks that no longer run: {failure}")),
+    }
+}
+
+async fn all_keys(client: &Client) -> Result<Vec<ApiKey>, Failure> {
+    client.fetch_all(&Request::get(["api", "api-keys"])).await
+}
+
+async fn note_keys(subject: &str, kept: &[String], before: &[ApiKey], client: &Client) {
+    let keys = match all_keys(client).await {
+        Ok(keys) => keys,
+        Err(failure) => return note(&format!("cannot list the API keys of {subject}: {failure}")),
+    };
+
+    for key in &keys {
+        if before.iter().any(|old| old.name == key.name && old.overlap_until != key.overlap_until) {
+            note(&format!("ended the earlier secret that {subject} had of the API key {}", key.name));
+        }
+    }
+
+    let (suspended, mut others): (Vec<_>, Vec<_>) =
+        keys.into_iter().partition(|key| key.suspended_with.iter().any(|user| user == subject));
+    if !suspended.is_empty() {
+        note("these API keys no longer work, but their tasks go on:");
+        suspended.iter().for_each(|key| note(&format!("  {}", key.name)));
+        note(
+            "give one a new secret with `escapement token rotate NAME`, or keep it as it is with `escapement token confirm NAME`",
+        );
+    }
+
+    // A cluster that still writes the format of 0.5.0 suspends no key.
+    others.retain(|key| key.created_by == subject && key.rotated_at.is_none() && !kept.contains(&key.name));
+    for ApiKey { name, .. } in others {
+        note(&format!(
+            "warning: {subject} created the API key {name}, which still works; end it with `escapement token revoke {name}`"
+        ));
+    }
+}
+
+pub(super) async fn transfer(
+    from: &str,
+    to: String,
+    chosen: &[String],
+    client: &Client,
+) -> Result<(), Failure> {
+    let mut tasks = tasks_of(from, client).await?;
+    let is_named = |task: &OwnedTask, name: &String| task.name == *name || task.id == *name;
+    if let Some(name) = chosen.iter().find(|name| !tasks.iter().any(|task| is_named(task, name))) {
+        return Err(Failure::stopped(format!("{from} owns no task `{}`", visible(name))));
+    }
+    tasks.retain(|task| chosen.is_empty() || chosen.iter().any(|name| is_named(task, name)));
+    if tasks.is_empty() {
+        return Err(Failure::stopped(format!("{from} owns no tasks")));
+    }
+
+    // One task that the new owner may not have must not keep the others stopped.
+    let body = WantedOwner { owner: to };
+    let mut failures = Vec::new();
+    for task in &tasks {
+        let request = Request::put(["api", "scheduled-tasks", &task.id, "owner"]).json(&body)?;
+        match client.execute(&request).await {
+            Ok(_) => note(&format!("gave {} to {}", visible(&task.name), body.owner)),
+            Err(failure) => failures.push((visible(&task.name), failure)),
+        }
+    }
+
+    // The last failure is the command's own, and is printed when it exits.
+    let Some((last_name, last_failure)) = failures.pop() else { return Ok(()) };
+    for (name, failure) in failures {
+        note(&format!("cannot transfer {name}: {failure}"));
+    }
+    note(&format!("cannot transfer {last_name}:"));
+    Err(last_failure)
+}
+
+fn table(users: &[DisabledUser], zone: Zone) -> String {
+    if users.is_empty() {
+        return "no disabled users\n".into();
+    }
+    let since = format!("SINCE ({})", zone.name());
+    let mut table = Table::new(["SUBJECT", &since, "BY"]);
+    for user in users {
+        table.row([user.subject.clone(), short_time(&user.disabled_at, zone), user.disabled_by.clone()]);
+    }
+    table.to_string()
+}

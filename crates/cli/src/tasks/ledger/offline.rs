@@ -1,0 +1,155 @@
+//! Computes a tenant's ledger again from its events, with the fold that nodes use.
+
+use escapement_audit::fires::Seed;
+use escapement_audit::{Archive, AuditError};
+use escapement_client::connection::ConnectionOptions;
+use escapement_client::failure::Failure;
+use escapement_client::progress::Progress;
+use escapement_client::table::visible;
+use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::TenantId;
+use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::messages::record::{ChainHead, Record, link};
+use escapement_domain::monitoring::ledger::{Day, Entry, Ledger, NoRows};
+use escapement_domain::tenants::shard::original_of;
+use escapement_service::tasks::ledger::{LedgerQuery, LedgerView};
+
+use crate::context::data_source::DataSource;
+use crate::context::fetching::FetchScope;
+
+/// Records between two progress reports.
+const PROGRESS_EVERY: u64 = 1_000;
+
+/// A ledger in memory.
+#[derive(Debug, Default)]
+pub(crate) struct Recomputed {
+    pub(super) tenant: String,
+    /// The time of the last event.
+    pub(super) as_of: Timestamp,
+    /// The tenant's last event.
+    pub(super) head: ChainHead,
+    /// The time of the state from which it starts, if earlier events are gone.
+    seeded_at: Option<Timestamp>,
+    ledger: Ledger,
+}
+
+/// The tenant with this name, or else the only one.
+pub(super) fn choose_tenant(archive: &Archive, name: Option<&str>) -> Result<TenantId, Failure> {
+    if let Some(name) = name {
+        return Ok(archive.number(name)?);
+    }
+    let active =
+        archive.tenants().filter(|(id, name)| *id != TenantId::CLUSTER && original_of(name).is_none());
+    let (ids, names): (Vec<_>, Vec<_>) = active.unzip();
+    match ids[..] {
+        [only] => Ok(only),
+        [] => Err(Failure::stopped("no tenant has any events")),
+        _ => Err(Failure::Usage(format!("choose a tenant with --tenant: {}", visible(&names.join(", "))))),
+    }
+}
+
+impl Recomputed {
+    /// Reads a stopped node's events, or downloads those of a running one.
+    pub(super) fn of_source(
+        source: &DataSource,
+        name: Option<&str>,
+        connection: &ConnectionOptions,
+    ) -> Result<Self, Failure> {
+        let mut archive = source.archive(connection, name.map_or(FetchScope::Visible, FetchScope::Tenant))?;
+        let tenant = choose_tenant(&archive, name)?;
+        if source.data.is_none() && archive.log().begin(tenant).sequence > 0 {
+            // Only this scope includes the state that replaces the pruned events.
+            archive = source.archive(connection, FetchScope::State)?;
+        }
+        Self::of_archive(&archive, tenant)
+    }
+
+    pub(crate) fn of_archive(archive: &Archive, tenant: TenantId) -> Result<Self, Failure> {
+        let log = archive.log();
+        let mut this = Self { tenant: archive.name(tenant), head: log.begin(tenant), ..Self::default() };
+
+        let mut folded = 0;
+        if this.head.sequence > 0 {
+            let base = Seed::base_state(log.base().as_deref()).map_err(AuditError::from)?;
+            let seed = Seed::in_archive(archive, base.as_ref(), tenant)?.ok_or_else(|| {
+                Failure::stopped(
+                    "the tenant's first events were pruned, and the state that replaces them is missing",
+                )
+            })?;
+            this.ledger = Ledger::seeded(&seed.state, seed.tenant);
+            this.as_of = seed.state.logged();
+            this.seeded_at = Some(this.as_of);
+            folded = seed.after;
+        }
+
+        let mut progress = Progress::new("events read");
+        for record in log.walk_from(tenant, 1) {
+            let record = record.map_err(|error| archive.broken(error))?;
+            if record.header.sequence > folded {
+                this.take(&record)?;
+            } else {
+                this.head = ChainHead { sequence: record.header.sequence, hash: record.hash };
+            }
+            if this.head.sequence.is_multiple_of(PROGRESS_EVERY) {
+                progress.show(this.head.sequence, log.head(tenant).sequence);
+            }
+        }
+        progress.finish();
+        Ok(this)
+    }
+
+    /// Folds the next record, which must continue the hash chain.
+    pub(super) fn take(&mut self, record: &Record) -> Result<(), Failure> {
+        let sequence = self.head.sequence + 1;
+        if record.header.sequence != sequence
+            || link(&record.header, &record.body, self.head.hash) != record.hash
+        {
+            return Err(Failure::stopped(format!(
+                "event {sequence} of {} is missing or was changed",
+                visible(&self.tenant)
+            )));
+        }
+        self.ledger.fold(record, &NoRows);
+        self.head = ChainHead { sequence, hash: record.hash };
+        self.as_of = record.header.at;
+        Ok(())
+    }
+
+    /// The occurrences that a query selects, in the order in which a node returns them.
+    pub(crate) fn view(&self, query: &LedgerQuery) -> Result<LedgerView, Failure> {
+        let reader = self.ledger.reader(&NoRows, self.as_of);
+        let known = reader.cached_tasks(false);
+        if let Some(wanted) = &query.task
+            && !known
+                .iter()
+                .any(|task| task.to_string() == *wanted || reader.name(*task).as_deref() == Some(wanted))
+        {
+            return Err(Failure::stopped(format!("the events have no scheduled task `{}`", visible(wanted))));
+        }
+
+        let mut tasks = Vec::new();
+        for task in known {
+            tasks.extend(
+                reader.days(task, query.days.clone(), &|name, labels| query.selects(task, name, labels)),
+            );
+        }
+        tasks.iter_mut().filter(|it| it.name.is_empty()).for_each(|it| it.name = it.task.to_string().into());
+        tasks.shared_sort_by_cached_key(|task| (task.name.to_lowercase(), task.task));
+        Ok(LedgerView { as_of: self.as_of, tasks, ..LedgerView::default() })
+    }
+
+    /// Explains a verdict. Like a node, it names no predecessor that was deleted.
+    pub(super) fn reason(&self, entry: &Entry) -> Option<String> {
+        let reader = self.ledger.reader(&NoRows, self.as_of);
+        entry.reason(&|task| {
+            Some(reader.name(task).filter(|_| reader.deleted_at(task).is_none())?.to_string())
+        })
+    }
+
+    /// Says which part of a query the events do not cover.
+    pub(super) fn gap(&self, query: &LedgerQuery) -> Option<String> {
+        // A date can begin up to a day before it does in UTC.
+        let at = self.seeded_at.filter(|at| Day(query.days.start().0 - 1).start() <= *at)?;
+        Some(format!("the events before {at} were pruned, so the occurrences before then are left out"))
+    }
+}
