@@ -15,5 +15,6 @@ pub mod insight;
 pub mod monitoring;
 pub mod node_command;
 pub mod runs;
+mod task_command;
 pub mod tasks;
 pub mod workers;

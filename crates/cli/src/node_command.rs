@@ -14,10 +14,10 @@ use crate::monitoring::{alerts, overview};
 use crate::runs::executions::{execution, logs};
 use crate::runs::test_results;
 use crate::runs::workflows::{approval, publication, run};
+use crate::task_command::TaskCommand;
 use crate::tasks::files::{apply, export};
 use crate::tasks::schedules::calendar;
-use crate::tasks::task::{self, TaskCommand};
-use crate::tasks::{secret, timers};
+use crate::tasks::{secret, task, timers};
 use crate::workers::limits::{breaker, concurrency, quota};
 
 #[derive(Debug, Subcommand)]

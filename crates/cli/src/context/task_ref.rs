@@ -3,12 +3,15 @@
 use std::fmt;
 use std::str::FromStr;
 
+use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::table::visible;
 use escapement_domain::base::identifier::TaskId;
 use escapement_responses::List;
 use escapement_responses::received::Task;
+
+use super::completion::task_names;
 
 /// Maximum number of candidates listed for an ambiguous reference.
 const CANDIDATES_MAX: usize = 10;
@@ -98,6 +101,33 @@ pub(crate) fn id_of(task: &Task) -> Result<TaskId, Failure> {
     task.id.parse().map_err(|_| {
         Failure::stopped(format!("the node returned the invalid task id `{}`", visible(&task.id)))
     })
+}
+
+/// Selects a task.
+#[derive(Debug, Args)]
+pub(crate) struct TaskName {
+    /// The task's name, its id, or a unique part of the id
+    #[arg(value_name = "TASK", add = task_names())]
+    pub(crate) task: TaskRef,
+}
+
+impl TaskName {
+    /// Resolves the task's id.
+    pub(crate) async fn find(&self, client: &Client) -> Result<ResolvedTask, Failure> {
+        self.task.find(client).await.map(ResolvedTask)
+    }
+}
+
+/// A resolved task id.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ResolvedTask(pub(crate) TaskId);
+
+impl ResolvedTask {
+    pub(crate) fn path(self, rest: &[&str]) -> Vec<String> {
+        let mut path = vec!["api".to_owned(), "scheduled-tasks".to_owned(), self.0.to_string()];
+        path.extend(rest.iter().map(|segment| (*segment).to_owned()));
+        path
+    }
 }
 
 #[cfg(test)]

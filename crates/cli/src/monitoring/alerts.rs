@@ -20,8 +20,8 @@ use serde_json::{Map, Value, json};
 use crate::context::completion::task_names;
 use crate::context::date_range::{RangeEnd, parse_range_end, utc_days};
 use crate::context::listing::ListOptions;
+use crate::context::parameters::parse_label;
 use crate::context::time_input::parse_instant;
-use crate::monitoring::notifications::notification::parse_label;
 use crate::tasks::document::read_json;
 
 /// Testing a rule against many tasks or a long range is slow.

@@ -21,10 +21,9 @@ use escapement_responses::schedules::occurrence::{Backfill, LeftOutOccurrence};
 use escapement_responses::workflows::run::Run;
 
 use crate::context::date_range::{RangeEnd, clock_of, parse_range_end, utc_days};
-use crate::runs::executions::correction::{Fields, with_fields};
-use crate::runs::executions::execution::EXTRA_MEANING;
-use crate::runs::task_run::{by_name, parse_assignment, typed_values};
-use crate::tasks::task::{ResolvedTask, TaskName};
+use crate::context::parameters::{Fields, by_name, parse_assignment, typed_values, with_fields};
+use crate::context::phrases::{EXTRA_MEANING, occurrences};
+use crate::context::task_ref::{ResolvedTask, TaskName};
 
 /// Polling interval of `--follow`.
 const POLL: Duration = Duration::from_millis(250);
@@ -229,11 +228,6 @@ fn tally(outcomes: &BTreeMap<String, u64>, not_run: u64) -> String {
 /// How many of a backfill's executions have ended.
 fn ended(backfill: &Backfill) -> u64 {
     u64::from(backfill.total.saturating_sub(backfill.left).saturating_sub(backfill.open))
-}
-
-/// A count with its noun.
-pub(crate) fn occurrences(count: u64) -> String {
-    format!("{count} {}", if count == 1 { "occurrence" } else { "occurrences" })
 }
 
 fn started(backfill: &Backfill, zone: Zone) -> String {

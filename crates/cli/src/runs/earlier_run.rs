@@ -15,9 +15,9 @@ use escapement_domain::tasks::parameters::PREVIOUS_RESULT;
 use escapement_responses::executions::{Execution, TriggeredBy};
 use serde_json::Value;
 
+use crate::context::task_ref::ResolvedTask;
 use crate::runs::executions::changed_task::run_of;
 use crate::runs::executions::execution_ref::ExecutionRef;
-use crate::tasks::task::ResolvedTask;
 use crate::tasks::versions::version;
 
 type Schemas = BTreeMap<String, Value>;

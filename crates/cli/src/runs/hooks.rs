@@ -13,7 +13,7 @@ use escapement_responses::hooks::Hook;
 use escapement_service::runs::hooks::input::HookDefinition;
 
 use crate::context::listing::ListOptions;
-use crate::runs::task_run::parse_assignment;
+use crate::context::parameters::parse_assignment;
 use crate::tasks::secret;
 
 const PUT_EXAMPLES: &str = "Examples:

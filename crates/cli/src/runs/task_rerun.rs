@@ -11,9 +11,9 @@ use serde_json::json;
 
 use crate::context::confirmation::confirm;
 use crate::context::date_range::{RangeEnd, clock_of, parse_date, utc_days};
-use crate::tasks::task::TaskName;
+use crate::context::task_ref::TaskName;
 
-pub(super) const EXAMPLES: &str = "Examples:
+pub(crate) const EXAMPLES: &str = "Examples:
   escapement task rerun prices --date 2027-01-29 --downstream
   escapement task rerun settle --date 2027-01-29 --yes
 
@@ -39,7 +39,7 @@ pub(crate) struct RerunOptions {
 }
 
 impl RerunOptions {
-    pub(super) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
+    pub(crate) async fn run(self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
         let id = self.task.task.find(client).await?;
         let clock = if self.date.needs_clock() { clock_of(id, client).await? } else { utc_days() };
         let request = Request::post(["api", "scheduled-tasks", &id.to_string(), "rerun"]);

@@ -15,26 +15,23 @@ use escapement_client::table::visible;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::json::Json;
 use escapement_domain::base::timestamp::Span;
-use escapement_domain::tasks::parameters::PREVIOUS_RESULT;
 use escapement_formats::duration;
 use escapement_responses::executions::{Execution, Status};
-use escapement_responses::received::{Task, TaskFields};
-use escapement_task_files::tasks::typed_value;
+use escapement_responses::received::Task;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::earlier_run::EarlierRun;
 use super::uploads::upload_files;
-use crate::context::task_ref::id_of;
+use crate::context::parameters::{by_name, parse_assignment, typed_values, with_fields};
+use crate::context::phrases::with_summary;
+use crate::context::task_ref::{ResolvedTask, id_of};
 use crate::runs::executions::causes::causes_of;
-use crate::runs::executions::correction::with_fields;
-use crate::runs::executions::execution::{EXTRA_MEANING, with_summary};
 use crate::runs::executions::execution_ref::ExecutionRef;
-use crate::runs::executions::holds::{note_obstacle, warn_of_older};
 use crate::runs::executions::logs::LogsOptions;
 use crate::runs::workflows::host_grid::{NAMES_IN_LINE_MAX, host_names};
 use crate::tasks::secret;
-use crate::tasks::task::ResolvedTask;
+use crate::tasks::start_notes::{note_obstacle, note_role, warn_of_older};
 use crate::tasks::task_selection::{Outcomes, TaskOperation, TaskSelection, labelled_tasks};
 
 /// The polling interval doubles between these, so that a short execution is noticed soon.
@@ -96,31 +93,6 @@ pub(crate) struct RunOptions {
     /// As --wait, and print the output meanwhile
     #[arg(long)]
     follow: bool,
-}
-
-pub(crate) fn parse_assignment(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as database=crm")?;
-    Ok((name.to_owned(), value.to_owned()))
-}
-
-/// The values of `--param`.
-pub(crate) fn by_name(parameters: &[(String, String)]) -> Result<BTreeMap<&str, &str>, Failure> {
-    let mut given = BTreeMap::new();
-    for (name, text) in parameters {
-        if given.insert(name.as_str(), text.as_str()).is_some() {
-            return Err(Failure::Usage(format!("--param: `{}` is given twice", visible(name))));
-        }
-    }
-    Ok(given)
-}
-
-/// Converts values to the types of their schemas.
-pub(crate) fn typed_values(declared: &BTreeMap<String, Value>, given: &BTreeMap<&str, &str>) -> Json {
-    let values = given.iter().map(|(name, text)| {
-        let schema = declared.get(*name).unwrap_or(&Value::Null);
-        ((*name).to_owned(), Json::Plain(typed_value(schema, text)))
-    });
-    Json::Object(values.collect_tree())
 }
 
 impl RunOptions {
@@ -381,36 +353,6 @@ fn note_options(started: &ApiResponse, screen: &Screen<'_>) -> Result<(), Failur
         note(&format!("{job} is delayed until {}", exact_time(&run.delayed_until, screen.zone)));
     }
     Ok(())
-}
-
-/// Says that a run is extra, and what that means if its task has work that it could be taken for.
-pub(crate) async fn note_role(started: &ApiResponse, has_date: bool, client: &Client) -> Result<(), Failure> {
-    let run: Execution = started.parse()?;
-    let job = visible(&run.run_label());
-    let date = run.business_date.as_ref().map(|date| format!(" for {date}")).unwrap_or_default();
-    if !run.extra {
-        if has_date && !date.is_empty() {
-            note(&format!("{job} is the regular run{date}"));
-        }
-        return Ok(());
-    }
-
-    // A caller who may only start the task cannot read it.
-    let task = client.fetch::<Task>(&Request::get(["api", "scheduled-tasks", &run.task_id])).await;
-    if task.is_ok_and(|task| !has_regular_work(&task.definition)) {
-        note(&format!("{job} is an extra run{date}"));
-    } else {
-        note(&format!("{job} is an extra run{date}: {EXTRA_MEANING}"));
-    }
-    Ok(())
-}
-
-/// Whether a task has a schedule, predecessors or a watermark.
-fn has_regular_work(task: &TaskFields) -> bool {
-    let is_due = ["cron", "rrule", "interval", "once", "after"].contains(&task.trigger.kind.as_str());
-    let is_watermark =
-        |schema: &Value| schema["from"].as_str().is_some_and(|it| it.starts_with(PREVIOUS_RESULT));
-    is_due || !task.trigger.schedules.is_empty() || task.parameters.values().any(is_watermark)
 }
 
 fn announce(started: &ApiResponse) -> Result<(), Failure> {

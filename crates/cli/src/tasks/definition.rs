@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use super::host_options::HostOptions;
 use super::several_schedules::SeveralSchedules;
 use crate::context::completion::task_names;
+use crate::context::parameters::parse_pair;
 use crate::context::script::{is_standard_input, read_script};
 use crate::context::task_ref::TaskRef;
 use crate::context::time_input::parse_upcoming_in;
@@ -97,7 +98,7 @@ pub(crate) struct DefinitionOptions {
     #[arg(long, value_name = "PATH", help_heading = "What it does")]
     directory: Option<String>,
     /// An environment variable of the program, or of all steps; can be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label, help_heading = "What it does")]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair, help_heading = "What it does")]
     env: Vec<(String, String)>,
     /// Remove an environment variable of the program; can be repeated
     #[arg(long, value_name = "NAME", help_heading = "What it does")]
@@ -138,7 +139,7 @@ pub(crate) struct DefinitionOptions {
     #[arg(long, value_name = "TIME|DURATION")]
     deadline: Option<String>,
     /// A label, such as team=qa; can be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_label)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
     label: Vec<(String, String)>,
     /// Hold one share of this pool while running, or several with NAME=SHARES
     #[arg(long, value_name = "POOL", value_parser = parse_share)]
@@ -154,11 +155,6 @@ pub(crate) struct DefinitionOptions {
 fn parse_header(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once(':').ok_or("expected `Name: value`")?;
     Ok((name.trim().to_owned(), value.trim().to_owned()))
-}
-
-fn parse_label(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("expected name=value")?;
-    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn parse_share(text: &str) -> Result<(String, u32), String> {

@@ -16,7 +16,7 @@ use escapement_responses::received::Task;
 use escapement_task_files::files::SourceFile;
 use serde_json::Value;
 
-use super::task::ResolvedTask;
+use crate::context::task_ref::ResolvedTask;
 use crate::tasks::files::VariableOptions;
 use crate::tasks::files::export::{editable, require_exact};
 use crate::tasks::files::export_portability::{predecessors, rename_predecessors};

@@ -21,7 +21,7 @@ use escapement_task_files::import::{
 };
 use serde_json::{Value, json};
 
-use crate::monitoring::notifications::notification::parse_label;
+use crate::context::parameters::parse_label;
 use crate::tasks::files::apply::apply_imported;
 use crate::tasks::files::manifest::print_document;
 

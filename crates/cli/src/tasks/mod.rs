@@ -12,6 +12,7 @@ pub(crate) mod pause;
 pub mod schedules;
 pub(crate) mod secret;
 mod several_schedules;
+pub(crate) mod start_notes;
 pub(crate) mod task;
 pub(crate) mod task_creation;
 pub(crate) mod task_selection;

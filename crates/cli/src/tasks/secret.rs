@@ -16,8 +16,8 @@ use escapement_responses::access::Secret;
 use escapement_service::admin::access::input::{SecretScope, SecretValue};
 use serde_json::json;
 
-use crate::admin::access::token::parse_label;
 use crate::context::listing::ListOptions;
+use crate::context::parameters::parse_pair;
 
 const PUT_EXAMPLES: &str = "Examples:
   escapement secret put runner-token < token.txt
@@ -41,7 +41,7 @@ who may write a task, except API keys that are limited to labels. Everybody who 
 #[derive(Debug, Args)]
 pub(crate) struct ScopeOptions {
     /// Allow API keys that are limited to this label; if repeated, to all of these labels
-    #[arg(long = "allow-label", value_name = "NAME=VALUE", value_parser = parse_label)]
+    #[arg(long = "allow-label", value_name = "NAME=VALUE", value_parser = parse_pair)]
     labels: Vec<(String, String)>,
     /// Allow the tasks of this user, or of the API key `key:NAME`; can be repeated
     #[arg(long = "allow-owner", value_name = "SUBJECT")]

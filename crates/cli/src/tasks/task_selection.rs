@@ -19,11 +19,10 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::pause::paused;
-use super::task::{ResolvedTask, changed};
+use super::task::changed;
 use crate::context::completion::task_names;
-use crate::context::task_ref::{TaskRef, id_of};
-use crate::runs::executions::holds::note_obstacle;
-use crate::runs::task_run::note_role;
+use crate::context::task_ref::{ResolvedTask, TaskRef, id_of};
+use crate::tasks::start_notes::{note_obstacle, note_role};
 
 /// Selects one task, or all with a label.
 #[derive(Debug, Args)]

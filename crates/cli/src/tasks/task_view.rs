@@ -20,7 +20,7 @@ use escapement_task_files::tasks::written;
 use serde_json::{Value, json};
 
 use super::files::export_portability::steps_of;
-use crate::runs::executions::execution::with_summary;
+use crate::context::phrases::with_summary;
 
 /// Maximum number of name lookups, one request each. Further tasks are shown by id.
 const LOOKUPS_MAX: usize = 100;
@@ -311,8 +311,7 @@ pub(crate) fn sheet(
     sheet.line("ends", exact_time(&definition.end_at, zone));
     sheet.line("runs at once", or_empty(&definition.max_concurrent));
     if let Some(per_key) = &definition.per_key {
-        let bounds =
-            crate::workers::limits::concurrency::bounds(per_key.max_concurrent, per_key.rate.as_deref());
+        let bounds = crate::context::phrases::bounds(per_key.max_concurrent, per_key.rate.as_deref());
         sheet.line("per key", format!("at most {bounds} for each {}", per_key.parameter));
     }
     sheet.line("runs at most", or_empty(&definition.max_runs));

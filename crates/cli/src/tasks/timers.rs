@@ -14,10 +14,9 @@ use escapement_service::tasks::timers::input::{TimerSetting, check_key};
 
 use crate::context::completion::task_names;
 use crate::context::listing::ListOptions;
-use crate::context::task_ref::TaskRef;
+use crate::context::parameters::{by_name, parse_assignment, typed_values};
+use crate::context::task_ref::{ResolvedTask, TaskRef};
 use crate::context::time_input::parse_upcoming;
-use crate::runs::task_run::{by_name, parse_assignment, typed_values};
-use crate::tasks::task::ResolvedTask;
 
 const SET_EXAMPLES: &str = "Examples:
   escapement timer set remind order-17 --in 30m --param order=17

@@ -13,7 +13,8 @@ use escapement_task_files::tasks::changed_fields;
 use serde_json::json;
 
 use super::files::action_difference::{definition_difference, mask_note};
-use super::task::{ResolvedTask, TaskName, changed, print_warnings};
+use super::task::{changed, print_warnings};
+use crate::context::task_ref::{ResolvedTask, TaskName};
 
 const DIFF_EXAMPLES: &str = "\
 Examples:

@@ -13,8 +13,8 @@ use escapement_domain::messages::record::Hash;
 use escapement_responses::access::Grant;
 use serde_json::json;
 
-use super::token::parse_label;
 use crate::context::listing::ListOptions;
+use crate::context::parameters::parse_pair;
 
 /// Characters of a default name that come from the subject and the role.
 const READABLE_NAME_CHARS_MAX: usize = 64;
@@ -44,7 +44,7 @@ pub(crate) enum AccessCommand {
         #[arg(long, value_name = "ROLE")]
         role: String,
         /// A label that the tasks must have; can be repeated
-        #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label, required = true)]
+        #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_pair, required = true)]
         labels: Vec<(String, String)>,
         /// The grant's name; a grant of that name is replaced [default: derived from the other arguments]
         #[arg(long)]
@@ -62,7 +62,7 @@ pub(crate) enum AccessCommand {
         #[arg(long, value_name = "ROLE")]
         role: Option<String>,
         /// Only grants with this label; can be repeated
-        #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
+        #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_pair)]
         labels: Vec<(String, String)>,
     },
 }

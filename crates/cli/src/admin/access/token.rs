@@ -29,6 +29,7 @@ use super::user;
 use crate::context::completion::role_names;
 use crate::context::confirmation::confirm;
 use crate::context::listing::ListOptions;
+use crate::context::parameters::parse_pair;
 
 const MINT_EXAMPLES: &str = "Examples:
   escapement token mint --key-file keys/jwt.key --subject ci --tenant acme --role editor
@@ -180,10 +181,10 @@ pub(crate) struct LimitOptions {
     #[arg(long = "queue", value_name = "QUEUE")]
     queues: Vec<String>,
     /// Restrict the key to tasks with this label; can be repeated
-    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
+    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_pair)]
     labels: Vec<(String, String)>,
     /// Restrict the key to tasks that choose their hosts by this label; can be repeated
-    #[arg(long = "host-label", value_name = "NAME=VALUE", value_parser = parse_label)]
+    #[arg(long = "host-label", value_name = "NAME=VALUE", value_parser = parse_pair)]
     host_labels: Vec<(String, String)>,
     /// Restrict the key to this API operation, by its OpenAPI name; can be repeated
     #[arg(long = "call", visible_alias = "operation", value_name = "NAME", value_delimiter = ',')]
@@ -394,11 +395,6 @@ fn limits(key: &ApiKey) -> String {
     let all: Vec<String> =
         queues.chain(pairs(&key.labels)).chain(hosts).chain(key.calls.iter().cloned()).collect();
     if all.is_empty() { "-".into() } else { all.join(", ") }
-}
-
-pub(crate) fn parse_label(text: &str) -> Result<(String, String), String> {
-    let label = text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
-    label.ok_or_else(|| "expected name=value".into())
 }
 
 fn mint(

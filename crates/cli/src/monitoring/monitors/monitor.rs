@@ -15,7 +15,7 @@ use escapement_responses::monitors::{Monitor, PingAddress, PingKey};
 
 use super::monitored_job::MonitoredJob;
 use crate::context::listing::{ListOptions, all_pages};
-use crate::tasks::task::TaskName;
+use crate::context::task_ref::TaskName;
 
 const LIST_EXAMPLES: &str = "Examples:
   escapement monitor list

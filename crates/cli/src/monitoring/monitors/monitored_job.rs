@@ -30,8 +30,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::context::task_ref::TaskRef;
-use crate::tasks::task::ResolvedTask;
+use crate::context::task_ref::{ResolvedTask, TaskRef};
 
 /// The longest wait for the pings after the job has ended.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);

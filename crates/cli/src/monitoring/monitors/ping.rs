@@ -6,7 +6,7 @@ use escapement_client::screen::Screen;
 use escapement_responses::monitors::PingAddress;
 
 use super::monitor::detail_only;
-use crate::tasks::task::ResolvedTask;
+use crate::context::task_ref::ResolvedTask;
 
 pub(crate) const EXAMPLES: &str = "Examples:
   escapement task create backup --cron '0 2 * * *' --timezone Europe/Berlin --monitor --grace 15m

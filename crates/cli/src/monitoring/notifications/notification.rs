@@ -20,6 +20,7 @@ use serde_json::{Map, Value, json};
 use super::notification_view::{describe, show, table, undelivered_count, undelivered_table};
 use crate::context::completion::task_names;
 use crate::context::listing::ListOptions;
+use crate::context::parameters::parse_label;
 use crate::context::task_ref::TaskRef;
 use crate::context::time_input::parse_instant;
 use crate::tasks::document::read_json;
@@ -157,11 +158,6 @@ pub(crate) struct NotificationName {
     /// The notification's name: letters, digits, `-`, `_` and `.`
     #[arg(value_name = "NAME")]
     name: String,
-}
-
-pub(crate) fn parse_label(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as team=qa")?;
-    Ok((name.to_owned(), value.to_owned()))
 }
 
 impl NotificationName {

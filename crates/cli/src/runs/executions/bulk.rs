@@ -19,10 +19,10 @@ use escapement_responses::executions::NotRetried;
 use escapement_responses::failure_groups::ExecutionCount;
 use serde_json::json;
 
-use super::correction::{Fields, with_fields};
 use super::filter::SearchOptions;
 use crate::context::completion::task_names;
 use crate::context::date_range::RangeOptions;
+use crate::context::parameters::{Fields, with_fields};
 use crate::context::task_ref::{TaskRef, find_any};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -8,10 +8,10 @@ use escapement_domain::executions::bulk_operation::BulkAction::Cancel;
 use escapement_responses::bulk_operations::BulkOperation;
 
 use super::bulk::{self, BULK_OPTIONS, BulkOptions, executions};
-use super::correction::Fields;
 use super::execution_ref::ExecutionRef;
 use crate::context::completion::task_names;
 use crate::context::confirmation::confirm;
+use crate::context::parameters::Fields;
 
 pub(super) const CANCEL_EXAMPLES: &str = "Examples:
   escapement execution cancel ID

@@ -1,7 +1,5 @@
 //! The options with which a retry corrects its values and its definition.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
@@ -9,12 +7,9 @@ use escapement_domain::base::json::Json;
 use escapement_responses::received::Task;
 
 use super::changed_task::run_of;
-use crate::runs::task_run::{by_name, typed_values};
-use crate::tasks::task::ResolvedTask;
+use crate::context::parameters::{Fields, by_name, typed_values};
+use crate::context::task_ref::ResolvedTask;
 use crate::tasks::versions::version;
-
-/// The fields of a request's body. A node of 0.5.0 rejects those that it does not know, even if they are null.
-pub(crate) type Fields = BTreeMap<String, Json>;
 
 /// Corrects a retry. Each command has its own option for values.
 #[derive(Debug, Args)]
@@ -81,9 +76,4 @@ impl CorrectionOptions {
         }
         fields
     }
-}
-
-/// Gives a request a body, unless there are no fields.
-pub(crate) fn with_fields(request: Request, fields: Fields) -> Request {
-    if fields.is_empty() { request } else { request.body(Json::Object(fields).to_string()) }
 }

@@ -20,13 +20,14 @@ use super::causes::print_sections;
 use super::errors::ErrorsOptions;
 use super::execution_ref::ExecutionRef;
 use super::filter::SearchOptions;
-use super::holds::warn_of_older;
 use super::list_reason::reason;
 use super::logs::LogsOptions;
 use super::retry::{RETRY_EXAMPLES, RetryOptions};
 use crate::context::completion::task_names;
 use crate::context::date_range::RangeOptions;
+use crate::context::phrases::{EXTRA_MEANING, with_summary};
 use crate::context::task_ref::{TaskRef, find_any};
+use crate::tasks::start_notes::warn_of_older;
 
 const LIST_EXAMPLES: &str = "\
 Examples:
@@ -250,7 +251,7 @@ impl ListOptions {
         }
 
         let request = request.query("limit", Some(self.limit));
-        crate::workers::agents::host_work::note_unknown(self.host.as_deref(), client).await;
+        crate::context::hosts::note_unknown(self.host.as_deref(), client).await;
 
         // A request searches only a part of the history for a host.
         let mut cursor = self.cursor.clone();
@@ -332,11 +333,6 @@ pub(crate) fn table(executions: &[Execution], zone: Zone) -> String {
     table.to_string()
 }
 
-/// A status, followed by the steps that did not succeed.
-pub(crate) fn with_summary(status: &str, summary: Option<String>) -> String {
-    summary.map_or_else(|| status.to_owned(), |summary| format!("{status} ({summary})"))
-}
-
 /// The task's name with the step or the run's number.
 pub(crate) fn label(execution: &Execution) -> String {
     let deleted_name = execution.deleted_task_name.as_deref();
@@ -348,9 +344,6 @@ pub(crate) fn label(execution: &Execution) -> String {
         (None, None) => format!("{task}{mark}"),
     }
 }
-
-/// What it means that a run is extra.
-pub(crate) const EXTRA_MEANING: &str = "it counts for no verdict, join, wait, watermark or incident";
 
 /// Adds a run's business date, and whether it is extra.
 pub(crate) fn add_role(sheet: &mut Sheet, execution: &Execution) {

@@ -11,7 +11,6 @@ mod errors;
 pub(crate) mod execution;
 pub(crate) mod execution_ref;
 pub(crate) mod filter;
-pub(crate) mod holds;
 mod list_reason;
 pub(crate) mod log_renderer;
 pub(crate) mod logs;

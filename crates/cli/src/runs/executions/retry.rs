@@ -15,11 +15,11 @@ use serde_json::json;
 use super::bulk::{self, BULK_OPTIONS, BulkOptions, executions};
 use super::changed_task::{note_change, note_later_run, run_of};
 use super::clean_up::note_clean_up;
-use super::correction::{CorrectionOptions, with_fields};
+use super::correction::CorrectionOptions;
 use super::execution_ref::ExecutionRef;
 use crate::context::completion::task_names;
-use crate::runs::task_run::parse_assignment;
-use crate::tasks::task::ResolvedTask;
+use crate::context::parameters::{parse_assignment, with_fields};
+use crate::context::task_ref::ResolvedTask;
 
 /// The retries of `--all` that are checked for a changed task, with several requests each.
 const CHECKED_RETRIES_MAX: usize = 20;

@@ -119,7 +119,7 @@ fn runs_table(runs: &[TestRun], zone: Zone) -> Table {
     table
 }
 
-fn marks(case: &TestCaseTrend, runs: &[TestRun]) -> String {
+fn status_symbols(case: &TestCaseTrend, runs: &[TestRun]) -> String {
     let is_excluded = |run: usize| runs.get(run).is_some_and(|it| it.exclusion.is_some());
     let mark = |run: usize, status: Option<&str>| match status {
         _ if case.retried.contains(&run) => {
@@ -155,7 +155,7 @@ fn cases_table(trend: &TestTrend) -> Table {
         let is_quarantined = trend.quarantined.iter().any(|it| it.full_name == failure.full_name);
         let name = failure.full_name.clone() + quarantine_mark(is_quarantined);
         let commits = has_commits.then(|| or_dash(&commits(case)));
-        let cells = [case.group.as_str().replace('_', " "), name, since, marks(case, &trend.runs)];
+        let cells = [case.group.as_str().replace('_', " "), name, since, status_symbols(case, &trend.runs)];
         let step = has_steps.then(|| step(failure.step.as_deref(), failure.matrix.as_ref()));
         table.row(
             cells.into_iter().chain(step).chain(commits).chain([first_line(failure.message.as_deref())]),

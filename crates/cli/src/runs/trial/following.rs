@@ -22,10 +22,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
 use super::node::{NodeEvent, TemporaryNode, stopped};
-use crate::runs::executions::execution::with_summary;
+use crate::context::parameters::typed_values;
+use crate::context::phrases::with_summary;
 use crate::runs::executions::logs::Printer;
 use crate::runs::executions::step_logs::label;
-use crate::runs::task_run::{has_ended, typed_values};
+use crate::runs::task_run::has_ended;
 use crate::runs::workflows::approval::{asked_line, asked_schemas};
 use crate::runs::workflows::run::step_detail;
 

@@ -28,10 +28,10 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::context::listing::ListOptions;
+use crate::context::parameters::{by_name, parse_assignment, typed_values};
 use crate::context::task_ref::{TaskRef, find_any};
 use crate::runs::executions::changed_task::note_later_run;
 use crate::runs::executions::execution_ref::{ExecutionRef, execution_instead_of_task};
-use crate::runs::task_run::{by_name, parse_assignment, typed_values};
 use crate::runs::test_results::summary;
 
 /// The oldest approvals that `status` examines, with a request each.

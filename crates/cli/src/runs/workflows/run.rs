@@ -22,17 +22,19 @@ use serde_json::Value;
 
 use super::host_grid::{NAMES_IN_LINE_MAX, host_grid, host_names};
 use crate::context::completion::task_names;
+use crate::context::parameters::{Fields, parse_assignment, with_fields};
+use crate::context::phrases::with_summary;
+use crate::context::task_ref::ResolvedTask;
 use crate::runs::executions::causes::{causes_of, causes_section};
 use crate::runs::executions::changed_task::note_changes_of_run;
 use crate::runs::executions::clean_up::{clean_up_note, note_clean_up};
-use crate::runs::executions::correction::{CorrectionOptions, Fields, with_fields};
-use crate::runs::executions::execution::{Status, add_role, label, with_summary};
+use crate::runs::executions::correction::CorrectionOptions;
+use crate::runs::executions::execution::{Status, add_role, label};
 use crate::runs::executions::execution_ref::ExecutionRef;
 use crate::runs::executions::logs::LogsOptions;
 use crate::runs::executions::retry::{lasting_wait, note_retry};
-use crate::runs::task_run::{POLL_INTERVAL_MAX, parse_assignment, wait_for};
+use crate::runs::task_run::{POLL_INTERVAL_MAX, wait_for};
 use crate::runs::test_results::remarks::tests_section;
-use crate::tasks::task::ResolvedTask;
 use crate::tasks::versions::version;
 
 const EXAMPLES: &str = "Examples:

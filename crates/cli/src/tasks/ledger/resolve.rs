@@ -18,8 +18,8 @@ use serde_json::json;
 use super::{ConnectionOptions, clock_for, dates_around, fetch, with_node};
 use crate::context::completion::task_names;
 use crate::context::date_range::{RangeEnd, parse_date, parse_range_end};
+use crate::context::phrases::occurrences;
 use crate::context::task_ref::TaskRef;
-use crate::runs::backfill::occurrences;
 
 const EXAMPLES: &str = "Examples:
   escapement resolve backup --at 2026-03-02 --reason 'the next backup covers it'

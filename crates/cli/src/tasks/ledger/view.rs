@@ -25,7 +25,7 @@ pub(super) fn tables(page: &LedgerPage, days: &RangeInclusive<Day>) -> String {
         let name = shortened(&task.task_name) + if task.is_deleted { " (deleted)" } else { "" };
         let [due, done, problems] =
             [task.totals.due, task.totals.done, task.totals.problems].map(|it| it.to_string());
-        grid.row([name, due, done, problems, marks(task, &dates)]);
+        grid.row([name, due, done, problems, verdict_symbols(task, &dates)]);
     }
     let mut parts = vec![format!("{grid}{}  . nothing due\n", legend())];
 
@@ -42,7 +42,7 @@ pub(super) fn tables(page: &LedgerPage, days: &RangeInclusive<Day>) -> String {
 }
 
 /// The worst verdict of each date.
-fn marks(task: &LedgerTask, dates: &[String]) -> String {
+fn verdict_symbols(task: &LedgerTask, dates: &[String]) -> String {
     let mut days = task.days.iter().peekable();
     let of_date = |date: &String| match days.next_if(|day| day.date == *date) {
         Some(day) => Verdict::ALL.into_iter().find(|it| it.name() == day.verdict).map_or('*', mark),

@@ -13,8 +13,8 @@ use escapement_responses::received::OccurrenceOutcome;
 use escapement_responses::schedules::occurrence::ChangedOccurrence;
 use escapement_service::tasks::schedules::occurrence_input::{Deed, OccurrenceChange};
 
+use crate::context::task_ref::TaskName;
 use crate::context::time_input::parse_instant;
-use crate::tasks::task::TaskName;
 
 const SKIP_EXAMPLES: &str = "Examples:
   escapement task next ID                                      list upcoming occurrences

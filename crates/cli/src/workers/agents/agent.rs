@@ -16,8 +16,8 @@ use escapement_service::workers::agents::input::WantedAgentLabels;
 use serde_json::json;
 
 use super::drain::{AgentSelection, DrainOptions};
-use crate::admin::access::token::parse_label;
 use crate::context::listing::ListOptions;
+use crate::context::parameters::parse_pair;
 
 const TOKEN_EXAMPLES: &str = "Examples:
   escapement agent token --label role=web --expires 1h --uses 50
@@ -38,7 +38,7 @@ pub enum ManageCommand {
     #[command(after_long_help = TOKEN_EXAMPLES)]
     Token {
         /// A label of the agents that join with it; can be repeated
-        #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
+        #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_pair)]
         labels: Vec<(String, String)>,
         /// How long the token is valid
         #[arg(long, value_name = "DURATION", default_value = "1h")]
@@ -88,7 +88,7 @@ pub(crate) struct LabelChange {
     #[arg(value_name = "NAME")]
     name: String,
     /// The labels to set
-    #[arg(value_name = "LABEL=VALUE", value_parser = parse_label, required_unless_present = "remove")]
+    #[arg(value_name = "LABEL=VALUE", value_parser = parse_pair, required_unless_present = "remove")]
     labels: Vec<(String, String)>,
     /// A label to remove; can be repeated
     #[arg(long, value_name = "LABEL")]

@@ -9,7 +9,7 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::agents::Agent;
 use serde_json::json;
 
-use crate::admin::access::token::parse_label;
+use crate::context::parameters::parse_pair;
 use crate::context::time_input::parse_upcoming;
 
 const DRAIN_EXAMPLES: &str = "Examples:
@@ -25,7 +25,7 @@ pub(crate) struct AgentSelection {
     #[arg(value_name = "NAME|LABEL", value_delimiter = ',', required_unless_present = "labels")]
     agents: Vec<String>,
     /// A label that they all have; can be repeated
-    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
+    #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_pair)]
     labels: Vec<(String, String)>,
 }
 
@@ -66,7 +66,7 @@ impl AgentSelection {
         let mut labels = self.labels.clone();
         let mut names = Vec::new();
         for text in &self.agents {
-            match parse_label(text) {
+            match parse_pair(text) {
                 Ok(label) => labels.push(label),
                 Err(_) => names.push(text.clone()),
             }

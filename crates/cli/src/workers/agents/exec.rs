@@ -70,7 +70,7 @@ pub(crate) struct ExecCommand {
     #[arg(long, value_name = "DURATION")]
     timeout: Option<String>,
     /// A label of the temporary task, for an API key that is limited to labels; can be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = crate::monitoring::notifications::notification::parse_label)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = crate::context::parameters::parse_label)]
     label: Vec<(String, String)>,
     /// Run as this user, if the host allows it
     #[arg(long, value_name = "USER")]

@@ -3,7 +3,7 @@
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
-use escapement_client::screen::{Screen, note};
+use escapement_client::screen::Screen;
 use escapement_domain::base::collecting::SharedSort as _;
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
@@ -17,16 +17,6 @@ const TASKS_SHOWN_MAX: usize = 25;
 /// Only a page is ordered by time, so it should have all steps of the latest run.
 const EXECUTIONS_READ_MAX: u32 = 100;
 const EXECUTIONS_SHOWN_MAX: usize = 10;
-
-/// Warns of a misspelt `--host`. It is no error, because a revoked agent still has tasks and a history.
-pub(crate) async fn note_unknown(host: Option<&str>, client: &Client) {
-    if let Some(host) = host.filter(|host| !escapement_domain::hosts::is_node_host(host))
-        && let Err(Failure::Refused(problem)) = client.execute(&Request::get(["api", "agents", host])).await
-        && problem.status == 404
-    {
-        note(&format!("warning: there is no agent {host} now; `escapement agent list` shows the hosts"));
-    }
-}
 
 /// Prints a host's tasks in the order of their next fires, and its latest executions.
 pub(super) async fn show(host: &str, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {

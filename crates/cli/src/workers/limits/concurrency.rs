@@ -13,6 +13,7 @@ use escapement_task_files::tasks::parse_rate;
 use serde_json::json;
 
 use crate::context::listing::ListOptions;
+use crate::context::phrases::bounds;
 
 const PUT_POOL_EXAMPLES: &str = "Examples:
   escapement pool put staging --capacity 4
@@ -179,12 +180,6 @@ impl LimitCommand {
 /// The concurrency of a limit; `None` if it has only a rate.
 fn concurrency(limit: &Limit) -> Option<u32> {
     Some(limit.max_concurrent).filter(|most| *most < CAPACITY_MAX || limit.rate.is_none())
-}
-
-/// Describes a concurrency and a rate, such as `5 concurrent and 100/s`.
-pub(crate) fn bounds(max_concurrent: Option<u32>, rate: Option<&str>) -> String {
-    let concurrent = max_concurrent.map(|most| format!("{most} concurrent"));
-    Vec::from_iter(concurrent.as_deref().into_iter().chain(rate)).join(" and ")
 }
 
 fn pools(pools: &[Pool], zone: Zone) -> String {

@@ -1,11 +1,16 @@
-//! Notes on standard error about starts that are held or frozen, and about overrides.
+//! Notes on standard error about starts that are held, frozen or extra, and about overrides.
 
 use escapement_client::client::{Client, Request};
+use escapement_client::failure::Failure;
 use escapement_client::response::ApiResponse;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
+use escapement_domain::tasks::parameters::PREVIOUS_RESULT;
 use escapement_responses::executions::Execution;
+use escapement_responses::received::{Task, TaskFields};
 use serde_json::Value;
+
+use crate::context::phrases::EXTRA_MEANING;
 
 /// The open executions that a task's explanation lists at most.
 const EXPLAINED_MAX: usize = 100;
@@ -50,4 +55,34 @@ fn older_frozen(explained: &Value, id: &str) -> Option<String> {
     let bound = if open.len() >= EXPLAINED_MAX { "at least " } else { "" };
     let noun = if count == 1 { "execution" } else { "executions" };
     (count > 0).then(|| format!("{bound}{count} older {noun}"))
+}
+
+/// Says that a run is extra, and what that means if its task has work that it could be taken for.
+pub(crate) async fn note_role(started: &ApiResponse, has_date: bool, client: &Client) -> Result<(), Failure> {
+    let run: Execution = started.parse()?;
+    let job = visible(&run.run_label());
+    let date = run.business_date.as_ref().map(|date| format!(" for {date}")).unwrap_or_default();
+    if !run.extra {
+        if has_date && !date.is_empty() {
+            note(&format!("{job} is the regular run{date}"));
+        }
+        return Ok(());
+    }
+
+    // A caller who may only start the task cannot read it.
+    let task = client.fetch::<Task>(&Request::get(["api", "scheduled-tasks", &run.task_id])).await;
+    if task.is_ok_and(|task| !has_regular_work(&task.definition)) {
+        note(&format!("{job} is an extra run{date}"));
+    } else {
+        note(&format!("{job} is an extra run{date}: {EXTRA_MEANING}"));
+    }
+    Ok(())
+}
+
+/// Whether a task has a schedule, predecessors or a watermark.
+fn has_regular_work(task: &TaskFields) -> bool {
+    let is_due = ["cron", "rrule", "interval", "once", "after"].contains(&task.trigger.kind.as_str());
+    let is_watermark =
+        |schema: &Value| schema["from"].as_str().is_some_and(|it| it.starts_with(PREVIOUS_RESULT));
+    is_due || !task.trigger.schedules.is_empty() || task.parameters.values().any(is_watermark)
 }
