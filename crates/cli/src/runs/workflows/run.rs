@@ -537,9 +537,9 @@ mod tests {
     fn steps_are_listed_in_order_with_their_predecessors() {
         let run: Vec<Step> = read(json!([
             {"task_id": "t1", "task_name": "build", "execution_id": "e1", "status": "succeeded",
-             "finished_at": "2026-03-01T00:00:01.000Z", "reason": null, "after": []},
+             "finished_at": "2026-03-01T00:00:01.000Z", "reason": null, "needs": [], "after": []},
             {"task_id": "t2", "task_name": "deploy", "execution_id": null, "status": null,
-             "finished_at": null, "reason": null, "after": ["t1", "gone"]}]));
+             "finished_at": null, "reason": null, "needs": [], "after": ["t1", "gone"]}]));
         let expected = "\
 STEP  TASK    AFTER        STATUS       FINISHED (UTC)       EXECUTION  REASON
    1  build   -            succeeded    2026-03-01 00:00:01  e1
