@@ -32,7 +32,7 @@ use crate::runs::executions::logs::LogsOptions;
 use crate::runs::workflows::host_grid::{NAMES_IN_LINE_MAX, host_names};
 use crate::tasks::secret;
 use crate::tasks::start_notes::{note_obstacle, note_role, warn_of_older};
-use crate::tasks::task_selection::{Outcomes, TaskOperation, TaskSelection, labelled_tasks};
+use crate::tasks::task_selection::{SelectionOutcomes, TaskOperation, TaskSelection, labelled_tasks};
 
 /// The polling interval doubles between these, so that a short execution is noticed soon.
 pub(crate) const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
@@ -243,7 +243,7 @@ impl RunOptions {
         }
 
         let waits = self.wait || self.follow;
-        let mut outcomes = Outcomes::default();
+        let mut outcomes = SelectionOutcomes::default();
         let mut started = Vec::new();
         for task in &tasks {
             let declared = &task.definition.parameters;

@@ -36,7 +36,7 @@ pub(crate) const LIST_ADVICE: &str =
 pub(crate) struct ListOptions {
     /// Only tasks in this state
     #[arg(long, value_enum)]
-    state: Option<State>,
+    state: Option<TaskStateOption>,
     /// Only tasks of this kind
     #[arg(long, value_enum)]
     kind: Option<TaskKindOption>,
@@ -68,7 +68,7 @@ pub(crate) struct ListOptions {
 
 /// The states of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum State {
+pub(crate) enum TaskStateOption {
     Active,
     Paused,
     Finished,

@@ -50,12 +50,12 @@ pub(crate) enum TaskOperation {
 
 /// The JSON output for a label.
 #[derive(Default, Serialize)]
-pub(crate) struct Outcomes {
+pub(crate) struct SelectionOutcomes {
     pub(crate) items: Vec<Box<RawValue>>,
     failed: Vec<serde_json::Value>,
 }
 
-impl Outcomes {
+impl SelectionOutcomes {
     /// Also reports it on standard error.
     pub(crate) fn add_refusal(&mut self, task: &Task, failure: &Failure) {
         note(&format!("{}: {}", visible(&task.definition.name), visible(&failure.to_string())));
@@ -245,7 +245,7 @@ async fn run_on_label(
     let tasks = labelled_tasks(label, operation, client).await?;
     let mut pending: Vec<&Task> = tasks.iter().collect();
     let selected = pending.len();
-    let mut outcomes = Outcomes::default();
+    let mut outcomes = SelectionOutcomes::default();
     let hold_on_same_terms = TaskOperation::Pause { body: json!({ "hold": true }), holds: true };
     let refused = loop {
         let mut refused = Vec::new();

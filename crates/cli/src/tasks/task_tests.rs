@@ -60,5 +60,5 @@ fn a_recalled_loan_is_shown_and_follows_the_confirmation_of_a_change() {
 #[test]
 fn kinds_and_states_are_spelt_as_the_api_spells_them() {
     assert_eq!(value_name(&TaskKindOption::TestExecution), "test_execution");
-    assert_eq!(value_name(&State::Finished), "finished");
+    assert_eq!(value_name(&TaskStateOption::Finished), "finished");
 }

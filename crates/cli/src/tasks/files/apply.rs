@@ -241,14 +241,21 @@ async fn apply_all(
     // Settings cannot be rolled back, so the node checks the tasks before the first one is written.
     if options.dry_run || writes > 0 {
         let tasks = sent.iter().map(|manifest| settings.without_pending(&manifest.task)).collect();
-        obstacle =
-            apply_atomically(tasks, &sent, deleted_tasks, Stage::DryRun, options.force, &mut breaks, client)
-                .await?;
+        obstacle = apply_atomically(
+            tasks,
+            &sent,
+            deleted_tasks,
+            ApplyStage::DryRun,
+            options.force,
+            &mut breaks,
+            client,
+        )
+        .await?;
     }
     if !options.dry_run {
         settings.write(client).await?;
         let tasks = sent.iter().map(|manifest| manifest.task.clone()).collect();
-        let stage = if writes > 0 { Stage::AfterSettings } else { Stage::First };
+        let stage = if writes > 0 { ApplyStage::AfterSettings } else { ApplyStage::First };
         obstacle =
             apply_atomically(tasks, &sent, deleted_tasks, stage, options.force, &mut breaks, client).await?;
     }
@@ -357,7 +364,7 @@ async fn apply_singly(changes: Vec<&Manifest>, known: &mut TaskIdCache<'_>) -> R
 
 /// When the atomic request is sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum ApplyStage {
     DryRun,
     /// Before any other change.
     First,
@@ -371,7 +378,7 @@ async fn apply_atomically(
     tasks: Vec<Value>,
     changes: &[&Manifest],
     to_prune: &[(String, String)],
-    stage: Stage,
+    stage: ApplyStage,
     force: bool,
     breaks: &mut Vec<String>,
     client: &Client,
@@ -379,7 +386,7 @@ async fn apply_atomically(
     if changes.is_empty() && to_prune.is_empty() {
         return Ok(None);
     }
-    let is_dry = stage == Stage::DryRun;
+    let is_dry = stage == ApplyStage::DryRun;
     let ids: Vec<&String> = to_prune.iter().map(|(id, _)| id).collect();
     let mut body = json!({ "tasks": tasks, "delete": ids });
     // A node of 0.5.0 refuses the field.
@@ -414,7 +421,7 @@ async fn apply_atomically(
         if problem.errors.is_empty() { problem.reason() } else { errors.collect::<Vec<_>>().join("\n") };
     let is_about_files = problem.status == 422 && problem.code != "quota_reached";
     let advice = problem.advice().filter(|_| !is_about_files).unwrap_or("fix the errors above");
-    let outcome = if stage == Stage::AfterSettings {
+    let outcome = if stage == ApplyStage::AfterSettings {
         "the settings were written, but no task was changed"
     } else {
         "nothing was changed"
