@@ -11,6 +11,7 @@ use crate::base::identifier::{ExecutionId, TenantId};
 use crate::base::limits::BREAKERS_MAX;
 use crate::base::timestamp::{Span, Timestamp};
 use crate::executions::state::{Execution, Stage};
+use crate::state::assertions::Asserted as _;
 use crate::tasks::scheduling_rules::Requirement;
 
 impl ConcurrencyLimit {
@@ -73,7 +74,9 @@ impl Queue {
     ) {
         if self.limit(tenant, gate).is_some() {
             self.change(tenant, |tenant_queue| {
-                if let Some(limit_state) = tenant_queue.limits.get_mut(gate) {
+                if let Some(limit_state) =
+                    tenant_queue.limits.get_mut(gate).asserted("the limit was just found")
+                {
                     limit_state.capacity = capacity;
                     limit_state.version = version;
                     limit_state.updated_at = at;

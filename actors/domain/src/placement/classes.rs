@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::limits::ConcurrencyLimit;
 use crate::base::identifier::{ExecutionId, TaskId};
+use crate::state::assertions::Asserted as _;
 use crate::tasks::scheduling_rules::Requirement;
 
 /// The properties that all executions of a queue class share.
@@ -95,14 +96,16 @@ impl QueueClass {
     /// Adds an execution to an existing sub-queue. Returns whether the head of the class changed.
     pub(super) fn push(&mut self, sub_queue: &SubQueue, turn: u64, id: ExecutionId) -> bool {
         let before = self.head();
-        let Some(waiting) = self.sub_queues.get_mut(sub_queue) else { return false };
+        let Some(waiting) = self.sub_queues.get_mut(sub_queue).asserted("the sub-queue was added") else {
+            return false;
+        };
         let first = waiting.turns.first_key_value().map(|(turn, _)| *turn);
         if waiting.turns.insert(turn, id).is_none() {
             self.length += 1;
         }
         if waiting.admitted && first.is_none_or(|first| turn < first) {
             if let Some(first) = first {
-                self.heads.remove(&(first, sub_queue.clone()));
+                self.heads.remove(&(first, sub_queue.clone())).asserted("an admitted sub-queue has a head");
             }
             self.heads.insert((turn, sub_queue.clone()));
         }
@@ -111,7 +114,7 @@ impl QueueClass {
 
     /// Adds a parked execution to an existing sub-queue.
     pub(super) fn push_parked(&mut self, sub_queue: &SubQueue, turn: u64, id: ExecutionId) {
-        if let Some(waiting) = self.sub_queues.get_mut(sub_queue) {
+        if let Some(waiting) = self.sub_queues.get_mut(sub_queue).asserted("the sub-queue was added") {
             self.length += usize::from(waiting.parked.insert(turn, id).is_none());
         }
     }
@@ -119,12 +122,16 @@ impl QueueClass {
     /// Parks one turn and unparks another. Returns whether the head of the class changed.
     pub(super) fn exchange(&mut self, sub_queue: &SubQueue, park: Option<u64>, unpark: Option<u64>) -> bool {
         let before = self.head();
-        let Some(waiting) = self.sub_queues.get_mut(sub_queue) else { return false };
+        let Some(waiting) =
+            self.sub_queues.get_mut(sub_queue).asserted("a key lists only existing sub-queues")
+        else {
+            return false;
+        };
         let head = |waiting: &Waiting| {
             waiting.turns.keys().next().filter(|_| waiting.admitted).map(|turn| (*turn, sub_queue.clone()))
         };
         if let Some(head) = head(waiting) {
-            self.heads.remove(&head);
+            self.heads.remove(&head).asserted("an admitted sub-queue has a head");
         }
         waiting.parked.extend(park.and_then(|turn| waiting.turns.remove_entry(&turn)));
         waiting.turns.extend(unpark.and_then(|turn| waiting.parked.remove_entry(&turn)));
@@ -155,7 +162,11 @@ impl QueueClass {
     /// Sets whether a sub-queue is admitted. Returns whether the head of the class changed.
     pub(super) fn admit(&mut self, sub_queue: &SubQueue, admitted: bool) -> bool {
         let before = self.head();
-        let Some(waiting) = self.sub_queues.get_mut(sub_queue) else { return false };
+        let Some(waiting) =
+            self.sub_queues.get_mut(sub_queue).asserted("a condition lists only existing sub-queues")
+        else {
+            return false;
+        };
         waiting.admitted = admitted;
         if let Some((turn, _)) = waiting.turns.first_key_value() {
             let head = (*turn, sub_queue.clone());

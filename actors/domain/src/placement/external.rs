@@ -17,6 +17,7 @@ use crate::base::identifier::{ExecutionId, TenantId};
 use crate::base::timestamp::Timestamp;
 use crate::executions::state::Execution;
 use crate::monitoring::monitor::QUEUE as PING_QUEUE;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::scheduling_rules::Requirement;
 
 impl Queue {
@@ -129,7 +130,9 @@ impl Queue {
 
     pub(crate) fn leave(&mut self, tenant: TenantId, queue: &Arc<str>) {
         if let Some(until) = self.attended.remove(&(tenant, queue.clone())) {
-            self.attendance_ends.remove(&(until, tenant, queue.clone()));
+            self.attendance_ends
+                .remove(&(until, tenant, queue.clone()))
+                .asserted("every attendance has an end");
             self.change(tenant, |tenant_queue| tenant_queue.touch_queue(queue));
         }
     }

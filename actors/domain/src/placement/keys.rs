@@ -20,6 +20,7 @@ use crate::base::rate::Rate;
 use crate::base::timestamp::Timestamp;
 use crate::executions::state::Execution;
 use crate::messages::record::Hash;
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::footprint;
 use crate::tasks::claims::PerKey;
 
@@ -98,7 +99,11 @@ impl TenantQueue {
     /// Unregisters an execution that was removed from its sub-queue.
     pub(super) fn remove_keyed(&mut self, execution: &Execution) {
         let Some((key, limits)) = Key::of(execution) else { return };
-        let Some(queues) = self.keys.queued.get_mut(&key) else { return };
+        let Some(queues) =
+            self.keys.queued.get_mut(&key).asserted("a queued execution is listed under its key")
+        else {
+            return;
+        };
         queues.retain_mut(|queue| {
             queue.turns.remove(&execution.turn);
             queue.unparked.take_if(|turn| *turn == execution.turn);

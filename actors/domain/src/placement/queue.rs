@@ -18,6 +18,7 @@ use crate::base::timestamp::Timestamp;
 use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Stage};
 use crate::messages::command::WorkerCapabilities;
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Counted, account};
 use crate::tasks::scheduling_rules::Requirement;
 
@@ -208,7 +209,7 @@ impl Queue {
         for (requirement, position) in tenant_queue.lane_shares_at(level) {
             if let Some(lane) = self.lanes.get_mut(requirement) {
                 let level = &mut lane.levels[usize::from(level)];
-                level.remove(&(*position, tenant));
+                level.remove(&(*position, tenant)).asserted("a tenant is listed at its position");
                 level.insert((share, tenant));
             }
             *position = share;
@@ -252,7 +253,7 @@ impl Queue {
             if let Some(lane) = lanes.get_mut(&key.1) {
                 let level = &mut lane.levels[usize::from(key.0)];
                 if let Some(position) = position {
-                    level.remove(&(position, tenant));
+                    level.remove(&(position, tenant)).asserted("a tenant is listed at its position");
                 }
                 if let Some(share) = share {
                     level.insert((share, tenant));

@@ -19,6 +19,7 @@ use super::shares::{LEVELS, OvertakeCounts, Share};
 use crate::base::identifier::{ExecutionId, TaskId};
 use crate::base::limits::PRIORITY_MAX;
 use crate::executions::state::Execution;
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Counted, footprint};
 use crate::tasks::scheduling_rules::Requirement;
 
@@ -134,11 +135,11 @@ impl TenantQueue {
             self.add(&key, &sub_queue);
         }
         if let Some((own_key, limits)) = Key::of(execution)
-            && let Some(class) = self.classes.get_mut(&key)
+            && let Some(class) = self.classes.get_mut(&key).asserted("the class was added")
         {
             class.push_parked(&sub_queue, execution.turn, execution.id);
             self.push_keyed(execution, own_key, limits);
-        } else if let Some(class) = self.classes.get_mut(&key) {
+        } else if let Some(class) = self.classes.get_mut(&key).asserted("the class was added") {
             let was_runnable = class.is_runnable();
             let another = class.push(&sub_queue, execution.turn, execution.id);
             // A new head of an already runnable class matters only if the class waits at a limit.
@@ -216,7 +217,8 @@ impl TenantQueue {
     pub(super) fn release(&mut self, execution: &Execution) {
         if takes_a_slot(execution) {
             let share = &mut self.shares[usize::from(level_of(execution))];
-            share.running = share.running.saturating_sub(1);
+            share.running =
+                share.running.checked_sub(1).asserted("a running execution is counted").unwrap_or(0);
         }
         self.change_running(execution, -1);
         for (gate, _) in self.held_by(execution) {
@@ -458,7 +460,7 @@ pub(super) fn count<K: Clone + Ord>(counts: &mut BTreeMap<K, u32>, of: &K, by: i
         Entry::Occupied(entry) => entry,
         Entry::Vacant(entry) => entry.insert_entry(0),
     };
-    let now = entry.get().saturating_add_signed(by);
+    let now = entry.get().checked_add_signed(by).asserted("only what was counted is removed").unwrap_or(0);
     if now == 0 {
         entry.remove();
     } else {

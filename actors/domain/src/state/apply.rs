@@ -18,6 +18,7 @@ use crate::messages::event::{CorrectionEvent, Event};
 use crate::messages::record::{Record, RecordHeader, StreamLink, version_of};
 use crate::messages::response::{Accepted, CommandResponse, Rejection};
 use crate::placement::next_grant;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::state::Stream;
 use crate::tenants::rules::memory_limits::KEPT_REJECTION_BYTES_MAX;
 
@@ -183,8 +184,15 @@ impl<'a> ApplyContext<'a> {
 
     /// Appends an event to its tenant's hash chain and applies it to the state.
     pub(crate) fn record(&mut self, tenant: TenantId, mut event: Event) {
+        self.replica.assert_subject_exists(tenant, &event);
         self.record_previous_value(tenant, &event);
-        let Some(head) = self.replica.tenants.get(tenant.0 as usize).map(|tenant| tenant.head) else {
+        let Some(head) = self
+            .replica
+            .tenants
+            .get(tenant.0 as usize)
+            .map(|tenant| tenant.head)
+            .asserted("the tenant of a record is registered")
+        else {
             return;
         };
         let open = event.execution().and_then(|execution| self.replica.executions.get(&execution));
@@ -304,10 +312,9 @@ impl<'a> ApplyContext<'a> {
 
     /// The slot of a task. Checking the likely slot is cheaper than an index lookup.
     fn slot_of(&self, tenant: TenantId, task: TaskId, likely: Option<u32>) -> Option<u32> {
-        let has_it = |slot: &u32| {
-            self.replica.tasks.get(*slot).is_some_and(|found| (found.tenant, found.id) == (tenant, task))
-        };
-        likely.filter(has_it).or_else(|| self.replica.index.get(tenant, task))
+        likely
+            .filter(|slot| self.replica.is_in_slot(tenant, task, *slot))
+            .or_else(|| self.replica.index.get(tenant, task))
     }
 
     /// The correlation ID of a scheduler event, which is that of its execution. `open` is the event's
@@ -440,7 +447,10 @@ impl<'a> ApplyContext<'a> {
             if self.dequeue_if_disallowed(execution) {
                 continue;
             }
-            let Some(open) = self.replica.executions.get(&execution) else { break };
+            let Some(open) = self.replica.executions.get(&execution).asserted("a queued execution is open")
+            else {
+                break;
+            };
             let attempt = open.attempts.saturating_add(1);
             let tenant = open.tenant;
             let task = open.task;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::slots::Slots;
 use crate::base::identifier::{TaskId, TenantId};
+use crate::state::assertions::Asserted as _;
 
 /// Maximum number of IDs in one block.
 const BLOCK: usize = 256;
@@ -89,7 +90,11 @@ impl TenantIndex {
         if self.0.is_empty() {
             self.0.insert(Self::LOWEST, Arc::default());
         }
-        let Some((_, block)) = self.0.range_mut(..=task).next_back() else { return };
+        let Some((_, block)) =
+            self.0.range_mut(..=task).next_back().asserted("the first block has the lowest key")
+        else {
+            return;
+        };
         let block = Arc::make_mut(block);
         match block.tasks.binary_search(&task) {
             Ok(place) => block.slots[place] = slot,

@@ -13,6 +13,7 @@
 //! | modules | purpose |
 //! | --- | --- |
 //! | `apply`, `dispatch`, `evolve` | applying a command (deduplicate, decide, record, grant), and applying a record, which cannot fail |
+//! | `assertions` | what a debug build asserts where a release build falls back |
 //! | `slots`, `index`, `interning` | tasks in shared chunks, their index by ID, and deduplication of values that many tasks share |
 //! | `deduplication`, `responses` | cached responses for repeated commands |
 //! | `footprint`, `accounts` | the memory that each stored type counts for, and what each tenant holds |
@@ -23,6 +24,7 @@
 
 pub(crate) mod accounts;
 pub(crate) mod apply;
+pub(crate) mod assertions;
 pub mod budget;
 pub mod corrections;
 pub mod deduplication;

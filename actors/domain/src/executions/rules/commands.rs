@@ -14,6 +14,7 @@ use crate::messages::response::{Accepted, Rejection};
 use crate::starts::StartSource;
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::tasks::scheduling_rules::Requirement;
 use crate::workflows::WorkflowRejection;
 
@@ -101,7 +102,10 @@ impl ApplyContext<'_> {
 
     /// Gives an ended execution of a task that exists another attempt.
     pub(crate) fn record_reopened(&mut self, reopening: &Reopening) {
-        let Ok(task) = self.own_task(reopening.task) else { return };
+        let Some(task) = self.own_task(reopening.task).ok().asserted("only an existing task is retried")
+        else {
+            return;
+        };
         let event = Event::TaskReopened {
             slot: task.slot,
             task: task.id,

@@ -22,6 +22,7 @@ use crate::messages::event::{CorrectionEvent, Event, PlacementEvent, RequeueCaus
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::tasks::state::{Override, Task};
 
 /// A task and its tenant.
@@ -105,7 +106,11 @@ impl ApplyContext<'_> {
     }
 
     fn record_loan(&mut self, (tenant, task): TaskKey, fact: LoanFact) {
-        let Some(slot) = self.replica.task(tenant, task).map(|task| task.slot) else { return };
+        let Some(slot) =
+            self.replica.task(tenant, task).map(|task| task.slot).asserted("a loan ends with its task")
+        else {
+            return;
+        };
         self.record_agent(tenant, AgentEvent::Loan(LoanEvent { slot, task, fact }));
     }
 
@@ -179,7 +184,7 @@ impl ApplyContext<'_> {
 
     /// Ends a recalled loan. Instants that have passed since the host stopped become due again.
     fn take_back(&mut self, key: TaskKey, through: Timestamp, resumption: &Resumption) {
-        let Some((task, _, loan)) = self.loan(key) else { return };
+        let Some((task, _, loan)) = self.loan(key).asserted("only a held loan is returned") else { return };
         let Resumption { revision, after, next } = *resumption;
         let is_plausible = loan.recalled_at.is_some_and(|recalled_at| recalled_at <= through)
             && revision == self.replica.revision(task)
@@ -209,7 +214,9 @@ impl ApplyContext<'_> {
 
     /// Records the outcome of the first pending occurrence. Any other was recorded before.
     fn record_outcome(&mut self, key: TaskKey, outcome: LentOutcome) {
-        let Some((current, host, loan)) = self.loan(key) else { return };
+        let Some((current, host, loan)) = self.loan(key).asserted("only a held loan has outcomes") else {
+            return;
+        };
         let Some(token) = loan.pending.front().filter(|it| it.at == outcome.at).map(|it| it.token) else {
             return;
         };

@@ -17,6 +17,7 @@ use crate::hosts::protocol::WAIT_MAX;
 use crate::messages::record::Record;
 use crate::placement::ConcurrencyLimit;
 use crate::state::ClusterState;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::plan::{Timetable, TimetableError};
 use crate::tasks::scheduling_rules::SchedulingRules;
 use crate::tasks::state::{Phase, Task};
@@ -173,7 +174,7 @@ impl ClusterState {
         if is_listed {
             self.agents.offline_tasks.insert(key);
         } else {
-            self.agents.offline_tasks.remove(&key);
+            self.agents.offline_tasks.remove(&key).asserted("a task that can be lent is listed");
         }
     }
 

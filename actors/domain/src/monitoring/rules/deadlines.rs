@@ -29,6 +29,7 @@ use crate::monitoring::monitor::MonitorEvent;
 use crate::starts::counting::RunRole;
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Counted, account, footprint};
 use crate::tenants::rules::shards::Transfer;
 
@@ -143,7 +144,7 @@ impl Deadlines {
     pub(crate) fn forget(&mut self, key: TaskKey) {
         let Some(watched) = self.tasks.remove(&key) else { return };
         for (execution, watch) in &watched.watches {
-            self.timers.remove(&(watch.timer(), key, *execution));
+            self.timers.remove(&(watch.timer(), key, *execution)).asserted("every watch has a timer");
         }
     }
 
@@ -177,10 +178,12 @@ impl Deadlines {
 
     /// Sets or removes a watch, together with its timer.
     fn put(&mut self, key: TaskKey, execution: ExecutionId, watch: Option<Watch>) {
-        let Some(watched) = self.tasks.get_mut(&key) else { return };
+        let Some(watched) = self.tasks.get_mut(&key) else {
+            return;
+        };
         let watches = &mut Arc::make_mut(watched).watches;
         if let Some(before) = watches.remove(&execution) {
-            self.timers.remove(&(before.timer(), key, execution));
+            self.timers.remove(&(before.timer(), key, execution)).asserted("every watch has a timer");
         }
         if let Some(watch) = watch {
             watches.insert(execution, watch);
@@ -248,7 +251,11 @@ impl Deadlines {
 
     /// Ends the watches that a success satisfies, and updates the usual duration.
     fn succeed(&mut self, key: TaskKey, execution: ExecutionId, scheduled_at: Timestamp, took: Span) {
-        let Some(watched) = self.tasks.get_mut(&key).map(Arc::make_mut) else { return };
+        let Some(watched) =
+            self.tasks.get_mut(&key).map(Arc::make_mut).asserted("only a task with a deadline is followed")
+        else {
+            return;
+        };
         watched.usual = Some(moving_average(watched.usual, took));
         let satisfied = watched.watches.iter().filter(|(other, watch)| {
             **other == execution || (!watch.progress.is_open() && watch.scheduled_at <= scheduled_at)

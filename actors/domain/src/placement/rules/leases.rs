@@ -29,6 +29,7 @@ use crate::messages::response::{Accepted, Rejection};
 use crate::placement::lease::LeaseEvent;
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::state::budget::Work;
 use crate::tasks::scheduling_rules::Requirement;
 use crate::tasks::sealed::Sealed;
@@ -135,7 +136,10 @@ impl ApplyContext<'_> {
             if self.dequeue_if_disallowed(execution) {
                 continue;
             }
-            let Some(open) = self.replica.executions.get(&execution) else { break };
+            let Some(open) = self.replica.executions.get(&execution).asserted("a queued execution is open")
+            else {
+                break;
+            };
             let task = open.task;
             let attempt = open.attempts.saturating_add(1);
 
@@ -159,7 +163,7 @@ impl ApplyContext<'_> {
                 it.record_attempt(it.tenant, task, execution, attempt, holder.clone())
             });
             let granted = self.replica.executions.get(&execution).and_then(|open| open.grant());
-            let Some(grant) = granted else { break };
+            let Some(grant) = granted.asserted("the attempt was just granted") else { break };
             leased.push((execution, grant.token));
             if runs_alone {
                 break;

@@ -16,6 +16,7 @@ use crate::messages::response::{Accepted, Rejection};
 use crate::placement::{ConcurrencyLimit, LimitState};
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::state::budget::VISIT_COST;
 
 /// The member that an execution has of each pool.
@@ -103,7 +104,9 @@ impl ApplyContext<'_> {
 
     /// Gives an execution that is about to start one member of each of its pools that has any.
     pub(crate) fn assign_members(&mut self, id: ExecutionId) {
-        let Some(open) = self.replica.executions.get(&id) else { return };
+        let Some(open) = self.replica.executions.get(&id).asserted("only an open execution starts") else {
+            return;
+        };
         let Some(claims) = &open.rules.claims else { return };
         let earlier = open.options().members.as_deref();
 

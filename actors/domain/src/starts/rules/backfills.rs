@@ -25,6 +25,7 @@ use crate::starts::{BackfillValues, StartEvent, StartSource};
 use crate::state::ClusterState;
 use crate::state::accounts::{RUN_BYTES, size_of_value};
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::state::budget::Work;
 use crate::state::evolve::not_handled;
 use crate::state::footprint::{Counted, account, footprint};
@@ -210,7 +211,11 @@ impl ClusterState {
     pub(crate) fn evolve_backfill(&mut self, record: &Record) {
         match &record.event {
             Event::BackfillStarted { slot, task, backfill, instants, concurrency } => {
-                let (Some(first), Some(last)) = (instants.first(), instants.last()) else { return };
+                let Some((first, last)) =
+                    instants.first().zip(instants.last()).asserted("a backfill has instants")
+                else {
+                    return;
+                };
                 let started = Backfill {
                     tenant: record.header.tenant,
                     task: *task,
@@ -249,7 +254,8 @@ impl ClusterState {
     pub(crate) fn backfill_execution_ended(&mut self, occurrence: Occurrence) {
         let Occurrence::Backfill { backfill, .. } = occurrence else { return };
         if let Some(backfill) = self.backfills.get_mut(&backfill) {
-            backfill.open = backfill.open.saturating_sub(1);
+            backfill.open =
+                backfill.open.checked_sub(1).asserted("an open execution is counted").unwrap_or(0);
         }
     }
 }
@@ -361,8 +367,7 @@ impl ApplyContext<'_> {
         self.record(self.tenant, Event::BackfillEnded { task, backfill, left_out });
         self.record_decision(self.tenant, stopped);
         for run in self.replica.chains.runs_of_backfill(backfill).collect::<Vec<_>>() {
-            // This cannot fail, because the run is in the state.
-            let _ = self.cancel_run(run);
+            self.cancel_run(run).is_ok().asserted("an open run can be cancelled");
         }
         Ok(Accepted::Done)
     }
@@ -387,7 +392,11 @@ impl ApplyContext<'_> {
             let open = self.replica.open_runs_of(id);
             let events = match backfill.left.front() {
                 Some(instant) if open < backfill.concurrency => {
-                    let Some(current) = self.replica.tasks.get(backfill.slot) else { return };
+                    let Some(current) =
+                        self.replica.tasks.get(backfill.slot).asserted("a backfill ends with its task")
+                    else {
+                        return;
+                    };
                     self.decide_backfilled(current, self.replica.catch_ups.way_of(tenant, id), id, *instant)
                 }
                 None if open == 0 => vec![Event::BackfillEnded { task, backfill: id, left_out: 0 }],

@@ -29,6 +29,7 @@ use crate::starts::{Unstarted, UnstartedCause};
 use crate::state::ClusterState;
 use crate::state::accounts::RUN_BYTES;
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::state::budget::{JSON_BYTE_COST, VISIT_COST, Work};
 use crate::state::evolve::not_handled;
 use crate::state::footprint::{Counted, Tally, account, footprint};
@@ -144,8 +145,8 @@ impl Publications {
         publication.dispatch = DispatchProgress::Complete;
         let tenant = publication.tenant;
         let place = publication.place;
-        if let Some(line) = self.lines.get_mut(&tenant) {
-            line.remove(&place);
+        if let Some(line) = self.lines.get_mut(&tenant).asserted("an undelivered event is in line") {
+            line.remove(&place).asserted("an undelivered event is in line");
             if line.is_empty() {
                 self.lines.remove(&tenant);
             }
@@ -166,7 +167,8 @@ impl Publications {
         let Occurrence::Event(event) = occurrence else { return };
         let Some(publication) = self.kept.get_mut(&event) else { return };
         let publication = Arc::make_mut(publication);
-        publication.open = publication.open.saturating_sub(1);
+        publication.open =
+            publication.open.checked_sub(1).asserted("an open execution is counted").unwrap_or(0);
         self.forget_if_done(event);
     }
 
@@ -185,7 +187,7 @@ impl Publications {
         let tenant = publication.tenant;
         self.held.remove(tenant, RUN_BYTES + publication.payload.size());
         self.kept.remove(&event);
-        if let Some(count) = self.counts.get_mut(&tenant) {
+        if let Some(count) = self.counts.get_mut(&tenant).asserted("a kept event is counted") {
             *count -= 1;
             if *count == 0 {
                 self.counts.remove(&tenant);
@@ -344,7 +346,11 @@ impl ApplyContext<'_> {
 
     fn match_listeners(&mut self, event: CommandId, most: usize, work_end: usize) -> DispatchResult {
         let mut dispatched = DispatchResult::default();
-        let Some(publication) = self.replica.publications.get(event).cloned() else { return dispatched };
+        let Some(publication) =
+            self.replica.publications.get(event).cloned().asserted("an event in line is kept")
+        else {
+            return dispatched;
+        };
         let DispatchProgress::After(after) = publication.dispatch else { return dispatched };
         let payload = publication.payload.text().and_then(Json::parse).unwrap_or_else(Json::null);
         let tenant = publication.tenant;
@@ -357,8 +363,13 @@ impl ApplyContext<'_> {
                 break;
             }
             dispatched.checked += 1;
-            let Some(task) = self.replica.tasks.get(*slot) else { continue };
-            let Some(listens) = &task.rules.listens else { continue };
+            let Some(task) = self.replica.tasks.get(*slot).asserted("a deleted task does not listen") else {
+                continue;
+            };
+            let Some(listens) = task.rules.listens.as_ref().asserted("a listener has an event trigger")
+            else {
+                continue;
+            };
             for filter in listens.all() {
                 self.charge(JSON_BYTE_COST * filter.cost(&payload, publication.payload.size()));
             }

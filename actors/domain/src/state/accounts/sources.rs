@@ -141,6 +141,7 @@ impl Sources {
 
         for source in Source::counted(&open.definition, &open.rules) {
             let Entry::Occupied(mut entry) = self.users.entry((open.tenant, open.task, source)) else {
+                debug_assert!(false, "the sources of an open execution are counted");
                 continue;
             };
             entry.get_mut().executions -= 1;

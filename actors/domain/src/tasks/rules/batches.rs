@@ -17,6 +17,7 @@ use crate::messages::command::{Changed, TaskChange, TaskChanges};
 use crate::messages::event::{Event, PauseCause};
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::tasks::decide as task_rules;
 use crate::tasks::state::{PauseTerms, Phase};
 
@@ -154,7 +155,7 @@ impl ApplyContext<'_> {
     /// Pauses or resumes a task that was just updated, just as a task may be created paused. A finished task
     /// stays finished.
     fn apply_paused_state(&mut self, task: TaskId, paused: Option<bool>) {
-        let Ok(present) = self.own_task(task) else { return };
+        let Some(present) = self.own_task(task).ok().asserted("the task was just updated") else { return };
         let slot = present.slot;
         let event = match (paused, present.phase()) {
             (Some(true), Phase::Active) => {

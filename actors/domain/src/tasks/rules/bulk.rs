@@ -16,6 +16,7 @@ use crate::messages::response::{Accepted, Rejection};
 use crate::state::ClusterState;
 use crate::state::accounts::TASK_BYTES;
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::state::evolve::not_handled;
 use crate::state::footprint::footprint;
 use crate::tasks::scheduling_rules::SchedulingRules;
@@ -198,7 +199,7 @@ impl ApplyContext<'_> {
 
     /// Checks the dependencies of each task of a bulk, together with the bulk's other tasks.
     fn check_bulk_dependencies(&mut self, id: CommandId) -> Result<(), Rejection> {
-        let Some(bulk) = self.replica.bulks.get(&id) else { return Ok(()) };
+        let Some(bulk) = self.replica.bulks.get(&id).asserted("the bulk is staged") else { return Ok(()) };
         let follows = |task: &&NewTask| task.rules.after.is_some();
         if !bulk.tasks().any(|task| follows(&task)) {
             return Ok(());
@@ -234,7 +235,7 @@ impl ApplyContext<'_> {
     /// Creates the next tasks of a committed bulk, up to the bound.
     pub(crate) fn continue_bulks(&mut self) {
         let Some((id, bulk)) = self.replica.bulks.iter().find(|(_, bulk)| bulk.committed()) else { return };
-        let Some(commit) = &bulk.commit else { return };
+        let Some(commit) = bulk.commit.as_ref().asserted("the bulk is committed") else { return };
         let id = *id;
         let tenant = bulk.tenant;
         let owner = commit.owner.clone();

@@ -18,6 +18,7 @@ use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};
 use crate::starts::FireKind;
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::state::budget::Work;
 use crate::tasks::decide as task_rules;
 use crate::tasks::decide::OpenExecutions;
@@ -274,13 +275,19 @@ impl ApplyContext<'_> {
         };
         events.iter().for_each(|event| settled.count(event));
         let budget = self.replica.tasks.get(slot).map(|task| self.replica.start_budget(task));
-        self.record_start(tenant, budget.unwrap_or(Work::SmallStarts), events);
+        self.record_start(
+            tenant,
+            budget.asserted("only an existing task fires").unwrap_or(Work::SmallStarts),
+            events,
+        );
         self.pause_if_failing(slot);
     }
 
     /// Pauses a task that has reached its limit of consecutive failed executions.
     pub(crate) fn pause_if_failing(&mut self, slot: u32) {
-        let Some(task) = self.replica.tasks.get(slot) else { return };
+        let Some(task) = self.replica.tasks.get(slot).asserted("the caller has found the task") else {
+            return;
+        };
         let tenant = task.tenant;
         if let Some(event) = task_rules::pause_if_failing(task, self.at) {
             self.record(tenant, event);

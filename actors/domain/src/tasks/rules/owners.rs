@@ -15,6 +15,7 @@ use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::state::Task;
 
 impl ApplyContext<'_> {
@@ -60,7 +61,10 @@ impl ApplyContext<'_> {
         if !self.replica.security.has_disabled_users() && !self.replica.backlogs.has_orphans() {
             return false;
         }
-        let Some(open) = self.replica.executions.get(&id).cloned() else { return false };
+        let Some(open) = self.replica.executions.get(&id).cloned().asserted("a queued execution is open")
+        else {
+            return false;
+        };
         let task = self.replica.tasks.get(open.slot).filter(|task| task.id == open.task);
         let cause = match task {
             Some(task) if self.replica.has_disabled_owner(task) => {

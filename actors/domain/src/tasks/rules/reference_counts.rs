@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::base::identifier::TenantId;
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Counted, account};
 
 /// The number of tasks that use each named resource.
@@ -32,7 +33,7 @@ impl UsageCounts {
     pub(crate) fn release<'a>(&mut self, tenant: TenantId, names: impl IntoIterator<Item = &'a Arc<str>>) {
         for add in names {
             let key = (tenant, add.clone());
-            if let Some(users) = self.0.get_mut(&key) {
+            if let Some(users) = self.0.get_mut(&key).asserted("only a counted reference is released") {
                 *users -= 1;
                 if *users == 0 {
                     self.0.remove(&key);

@@ -21,6 +21,7 @@ use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::accounts::bytes_of_task;
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::state::{CLUSTER_TENANT, ClusterState};
 use crate::tenants::deletion::TenantEvent;
 
@@ -66,7 +67,9 @@ impl ClusterState {
     fn forget_tasks(&mut self, tenant: TenantId, most: usize) {
         let slots: Vec<u32> = self.index.after(tenant, None).take(most).collect();
         for slot in slots {
-            let Some(task) = self.tasks.get(slot) else { continue };
+            let Some(task) = self.tasks.get(slot).asserted("the index lists only existing tasks") else {
+                continue;
+            };
             let id = task.id;
             let open: Vec<ExecutionId> = self.open_executions_of(task).copied().collect();
             open.into_iter().for_each(|execution| self.forget_execution(execution));
@@ -80,7 +83,9 @@ impl ClusterState {
         self.monitors.forget(tenant, Some(task));
         if let Some(gone) = self.tasks.take(slot) {
             self.name_index.remove(&gone);
-            self.quotas.change(tenant, |used| used.tasks = used.tasks.saturating_sub(1));
+            self.quotas.change(tenant, |used| {
+                used.tasks = used.tasks.checked_sub(1).asserted("every task is counted").unwrap_or(0)
+            });
             self.accounts.tasks.remove(tenant, bytes_of_task(&gone));
             self.accounts.sources.set_task(&gone, false);
             self.listeners.remove(tenant, task, &gone.rules);
@@ -176,7 +181,12 @@ impl ApplyContext<'_> {
     }
 
     pub(crate) fn record_deletion(&mut self, tenant: TenantId) {
-        let name = self.replica.tenant_name(tenant).cloned().unwrap_or_default();
+        let name = self
+            .replica
+            .tenant_name(tenant)
+            .cloned()
+            .asserted("the tenant is registered")
+            .unwrap_or_default();
         let used = self.replica.used(tenant);
         let tasks = used.tasks;
         let executions = used.open_executions;

@@ -17,6 +17,7 @@ use crate::messages::event::{Event, PlacementEvent};
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Tally, account};
 use crate::state::slots::Slots;
 use crate::tenants::quota::{Quota, QuotaRequest};
@@ -86,7 +87,10 @@ impl Quotas {
         if open.caller().is_some() {
             self.call_bytes.remove(open.tenant, bytes_of_call(open));
         }
-        self.change(open.tenant, |used| used.open_executions = used.open_executions.saturating_sub(1));
+        self.change(open.tenant, |used| {
+            used.open_executions =
+                used.open_executions.checked_sub(1).asserted("an open execution is counted").unwrap_or(0)
+        });
         if let Some((held, bytes)) = self.held_by(open) {
             let left = held.remove(&open.tenant).unwrap_or(0).saturating_sub(bytes);
             held.extend((left > 0).then_some((open.tenant, left)));

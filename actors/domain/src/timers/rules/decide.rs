@@ -14,6 +14,7 @@ use crate::starts::StartSource;
 use crate::starts::rules::decision::Start;
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::tasks::scheduling_rules::SchedulingRules;
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::Task;
@@ -34,7 +35,9 @@ impl ClusterState {
         for _ in 0..FIRES_PER_COMMAND_MAX {
             let first = step.replica.unblocked_timers(None).next().filter(|(at, _)| *at < step.at);
             let Some((_, task)) = first else { break };
-            let Some(start) = step.replica.first_timer(task) else { break };
+            let Some(start) = step.replica.first_timer(task).asserted("a listed task has a timer") else {
+                break;
+            };
             step.record(task.tenant, start.skipped(task, SkipReason::Missed));
         }
         records
@@ -67,8 +70,12 @@ impl ApplyContext<'_> {
         if first.is_none_or(|timer| timer.id().at > until) {
             return false;
         }
-        let Some(task) = self.replica.task(tenant, task) else { return false };
-        let Some(start) = self.replica.first_timer(task) else { return false };
+        let Some(task) = self.replica.task(tenant, task).asserted("timers end with their task") else {
+            return false;
+        };
+        let Some(start) = self.replica.first_timer(task).asserted("the timer was just found") else {
+            return false;
+        };
         self.record(tenant, start.skipped(task, SkipReason::Missed));
         true
     }
@@ -151,7 +158,9 @@ impl ApplyContext<'_> {
             let first = due.find(|(_, task)| self.can_afford_start(task));
             drop(due);
             let Some((at, task)) = first else { break };
-            let Some(start) = self.replica.first_timer(task) else { break };
+            let Some(start) = self.replica.first_timer(task).asserted("a listed task has a timer") else {
+                break;
+            };
             position = Some((at, (task.tenant, task.id)));
             let budget = self.replica.start_budget(task);
             self.record_start(task.tenant, budget, self.decide_start(task, start).into_events());

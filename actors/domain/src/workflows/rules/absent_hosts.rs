@@ -13,6 +13,7 @@ use crate::hosts::{AgentEvent, IfOffline};
 use crate::messages::event::{Event, GiveUpCause};
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 
 /// The intervals at which a waiting step checks its host. Each check is recorded, so they grow.
 const CHECK_INTERVAL_MIN: Span = Span::seconds(1);
@@ -44,7 +45,10 @@ impl ClusterState {
 impl ApplyContext<'_> {
     /// Defers or fails a queued step that has an [awaited host](ClusterState::awaited_host). Returns whether it did.
     pub(crate) fn defer_for_host(&mut self, id: ExecutionId) -> bool {
-        let Some(open) = self.replica.executions.get(&id).cloned() else { return false };
+        let Some(open) = self.replica.executions.get(&id).cloned().asserted("a queued execution is open")
+        else {
+            return false;
+        };
         let Some((host, deadline)) = self.replica.awaited_host(&open) else { return false };
 
         let event = if self.at < deadline {

@@ -15,6 +15,7 @@ use crate::encoding::codec::Since;
 use crate::executions::state::Status;
 use crate::messages::event::SkipReason;
 use crate::state::accounts::VALUE_BYTES;
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Footprint, footprint, tree};
 use crate::workflows::{KeptRollout, Plan};
 
@@ -271,7 +272,7 @@ impl WorkflowRun {
         skip: Option<&SkipReason>,
     ) {
         let Some(progress) = self.hosts.as_deref_mut() else { return };
-        let Some((_, hosts)) = self.plan.rollout() else { return };
+        let Some((_, hosts)) = self.plan.rollout().asserted("only a rollout tracks hosts") else { return };
         if progress.pending.pop_front_if(|next| *next == item).is_some() {
             let mut host = progress.kept.remove(&item).unwrap_or_else(|| HostSteps::new(&self.plan));
             host.exclusion = skip.filter(|reason| reason.excludes_host()).cloned();

@@ -26,6 +26,7 @@ use crate::messages::event::{Event, GiveUpCause};
 use crate::messages::response::Rejection;
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::state::budget::JSON_BYTE_COST;
 use crate::state::evolve::result_in;
 use crate::state::footprint::footprint;
@@ -169,9 +170,17 @@ impl ApplyContext<'_> {
 
     /// Starts the call of a step that was just opened, or fails the step.
     pub(super) fn start_call(&mut self, whole: &Execution, id: ExecutionId) {
-        let Some(step) = self.replica.executions.get(&id).cloned() else { return };
+        let Some(step) = self.replica.executions.get(&id).cloned().asserted("the step was just opened")
+        else {
+            return;
+        };
         let Occurrence::Step { step: position, item, .. } = step.occurrence else { return };
-        let Some(call) = self.replica.step_of(&step).and_then(|(.., planned)| planned.step.call()).cloned()
+        let Some(call) = self
+            .replica
+            .step_of(&step)
+            .and_then(|(.., planned)| planned.step.call())
+            .cloned()
+            .asserted("only a call step has a callee")
         else {
             return;
         };
@@ -310,9 +319,18 @@ impl ApplyContext<'_> {
 
     /// Makes the move that is due for the call of a step.
     pub(super) fn continue_call(&mut self, id: ExecutionId, next: CallMove) {
-        let Some(step) = self.replica.executions.get(&id).cloned() else { return };
+        let Some(step) =
+            self.replica.executions.get(&id).cloned().asserted("a step that ends has no further moves")
+        else {
+            return;
+        };
         let CallMove::Return { status, result, error, was_refused, error_line } = next else {
-            let Some(callee) = step.callee().and_then(|it| self.replica.executions.get(&it)).cloned() else {
+            let Some(callee) = step
+                .callee()
+                .and_then(|it| self.replica.executions.get(&it))
+                .cloned()
+                .asserted("a callee that ends replaces the move")
+            else {
                 return;
             };
             if let Some(event) = execution_rules::stop(&callee, CancelCause::CallerStopped { since: Since }) {

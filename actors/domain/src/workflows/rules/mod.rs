@@ -48,6 +48,7 @@ use crate::messages::event::{Event, GiveUpCause, SkipReason};
 use crate::messages::record::{Hash, Record};
 use crate::state::ClusterState;
 use crate::state::accounts::Body;
+use crate::state::assertions::Asserted as _;
 use crate::state::evolve::result_in;
 use crate::state::footprint::{Counted, Footprint, Tally, account, footprint};
 use crate::tasks::sealed::Sealed;
@@ -154,7 +155,10 @@ impl Workflows {
         self.held.remove(run.tenant, run.counted_bytes);
 
         let key = (run.tenant, Body(run.definition.clone()));
-        let Some(users) = self.plan_users.get_mut(&key) else { return };
+        let Some(users) = self.plan_users.get_mut(&key).asserted("every run counts as a user of its plan")
+        else {
+            return;
+        };
         users.runs -= 1;
         if users.runs == 0 {
             self.plan_users.remove(&key);
@@ -275,7 +279,7 @@ impl ClusterState {
             let lacked_inputs = matches!(event, Event::TaskFailed { ended, .. } if ended.failure == Some(FailureClass::Inputs));
             if lacked_inputs
                 && Capability::Scripts.is_in(format)
-                && let Some(state) = run.steps.get_mut(step)
+                && let Some(state) = run.steps.get_mut(step).asserted("the step is in the plan")
             {
                 state.lacked_inputs = true;
             }
@@ -386,7 +390,9 @@ impl ClusterState {
             } => {
                 let cause = if self.supports(Capability::StepSkips) { SkipCause::of(reason) } else { None };
                 self.workflows.change(*run, |run| {
-                    if let Some(state) = run.steps.get_mut(usize::from(*step)) {
+                    if let Some(state) =
+                        run.steps.get_mut(usize::from(*step)).asserted("the step is in the plan")
+                    {
                         state.skip_cause = cause;
                     }
                     run.is_workspace_unused |=

@@ -19,6 +19,7 @@ use crate::hosts::{Hosts, IfOffline};
 use crate::messages::event::{AttemptEnded, Event, GiveUpCause, SkipReason};
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::state::budget::{JSON_BYTE_COST, RECORD_COST, VISIT_COST, Work};
 use crate::tasks::definition::Overlap;
 use crate::tasks::scheduling_rules::SchedulingRules;
@@ -52,7 +53,10 @@ impl ApplyContext<'_> {
         if self.fail_without_own_member(execution) {
             return true;
         }
-        let Some(open) = self.replica.executions.get(&execution) else { return false };
+        let Some(open) = self.replica.executions.get(&execution).asserted("a queued execution is open")
+        else {
+            return false;
+        };
         let (attempt, holder) = (open.attempts.saturating_add(1), Holder::Cluster { since: Since });
         self.record_attempt(open.tenant, open.task, execution, attempt, holder);
         let run = self.replica.workflow_run(execution);
@@ -87,7 +91,9 @@ impl ApplyContext<'_> {
         // A narrowed run chooses the hosts again for each of its executions.
         self.charge_if_bounded(VISIT_COST * whole.options().hosts.as_ref().map_or(0, |names| names.len()));
         if let Move::Call(step) = next {
-            let Some(call) = run.calls.get(&step).cloned() else { return false };
+            let Some(call) = run.calls.get(&step).cloned().asserted("the move was just found") else {
+                return false;
+            };
             self.continue_call(step, call);
             return true;
         }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::run::WorkflowRun;
 use crate::base::planted::Bug;
 use crate::messages::event::SkipReason;
+use crate::state::assertions::Asserted as _;
 
 /// What the steps of a round have done, apart from approvals, the set-up and clean-ups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +21,7 @@ pub(super) enum Reach {
 impl WorkflowRun {
     /// Records the end of a step or of one of its items.
     pub(super) fn note_reach(&mut self, step: usize, skip: Option<&SkipReason>) {
-        let Some(planned) = self.plan.steps.get(step) else { return };
+        let Some(planned) = self.plan.steps.get(step).asserted("the step is in the plan") else { return };
         let is_work = !planned.is_set_up()
             && !planned.step.cleans_up()
             && planned.step.approval().is_none()

@@ -15,6 +15,7 @@ use crate::messages::command::Reopening;
 use crate::messages::event::{Event, GiveUpCause};
 use crate::messages::response::Rejection;
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::sealed::Sealed;
 use crate::workflows::{
     KeptStep, Plan, RecalledWorkflow, SkipCause, SkipRefusal, WorkflowEvent, WorkflowRejection,
@@ -90,7 +91,10 @@ impl ApplyContext<'_> {
     /// Ends a retry that has waited for its pools, if it would continue on another member than the one that its kept steps
     /// have prepared. Returns whether it did.
     pub(super) fn fail_without_own_member(&mut self, id: ExecutionId) -> bool {
-        let Some(open) = self.replica.executions.get(&id).cloned() else { return false };
+        let Some(open) = self.replica.executions.get(&id).cloned().asserted("a queued execution is open")
+        else {
+            return false;
+        };
         let Some((pool, member)) = self.unavailable_member(&open) else { return false };
         let Some(run) = self.replica.workflow_run(id) else { return false };
         let has_worked =

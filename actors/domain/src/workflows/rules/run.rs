@@ -20,6 +20,7 @@ use crate::messages::command::Reopening;
 use crate::messages::event::{Event, SkipReason};
 use crate::messages::record::Hash;
 use crate::state::accounts::{RUN_BYTES, VALUE_BYTES};
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Counted, footprint};
 use crate::tasks::sealed::Sealed;
 use crate::workflows::split::SplitState;
@@ -414,7 +415,7 @@ impl WorkflowRun {
     }
 
     pub(super) fn expanded(&mut self, step: usize, matrix: &Arc<Matrix>, sequence: Option<u64>) {
-        let Some(state) = self.steps.get_mut(step) else { return };
+        let Some(state) = self.steps.get_mut(step).asserted("the step is in the plan") else { return };
         // Items are kept by their positions, which mean nothing in another matrix.
         if state.kept_matrix.take().is_some_and(|kept| kept != matrix.digest()) {
             *state = StepState::default();
@@ -436,7 +437,7 @@ impl WorkflowRun {
     }
 
     pub(super) fn began(&mut self, step: usize, item: Option<u32>, execution: ExecutionId) {
-        let Some(state) = self.steps.get_mut(step) else { return };
+        let Some(state) = self.steps.get_mut(step).asserted("the step is in the plan") else { return };
         state.is_decided = true;
         state.open.insert(execution);
         item.into_iter().for_each(|item| state.continue_from(item + 1));
@@ -453,7 +454,7 @@ impl WorkflowRun {
     pub(super) fn host_skipped(&mut self, step: usize, item: u32, reason: &SkipReason) {
         self.note_reach(step, Some(reason));
         self.advance_host(item, step, HostStep::Ended(Status::Skipped), Some(reason));
-        let Some(state) = self.steps.get_mut(step) else { return };
+        let Some(state) = self.steps.get_mut(step).asserted("the step is in the plan") else { return };
         state.continue_from(item + 1);
         if matches!(reason, SkipReason::RunStopped { .. }) {
             state.unsuccessful.get_or_insert(Status::Cancelled);
@@ -488,7 +489,11 @@ impl WorkflowRun {
         if let Some(waits) = &mut self.waits {
             waits.received.remove(&super::moves::position(step));
         }
-        let Some((state, planned)) = self.steps.get_mut(step).zip(self.plan.steps.get(step)) else { return };
+        let Some((state, planned)) =
+            self.steps.get_mut(step).zip(self.plan.steps.get(step)).asserted("the step is in the plan")
+        else {
+            return;
+        };
         state.is_decided = true;
         state.open.remove(&execution);
         if let Some(result) = result.filter(|_| planned.is_read || self.is_called || self.is_awaited) {

@@ -15,6 +15,7 @@ use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};
 use crate::starts::REASON_BYTES_MAX;
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::workflows::{
     Axis, Plan, PlannedStep, SkipCause, SkipRefusal, StepEnd, StepSkip, WorkflowRejection,
 };
@@ -86,7 +87,7 @@ impl WorkflowRun {
 impl Workflows {
     pub(crate) fn skip_step(&mut self, run: ExecutionId, step: u16) {
         self.change(run, |run| {
-            if let Some(state) = run.steps.get_mut(usize::from(step)) {
+            if let Some(state) = run.steps.get_mut(usize::from(step)).asserted("the step is in the plan") {
                 state.skip_cause = Some(SkipCause::Operator);
             }
         });

@@ -27,6 +27,7 @@ use crate::messages::event::{Event, GiveUpCause};
 use crate::monitoring::deadline::Deadline;
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::state::budget::{JSON_BYTE_COST, VISIT_COST};
 use crate::state::footprint::footprint;
 use crate::tasks::listening::has_values;
@@ -334,7 +335,9 @@ impl ApplyContext<'_> {
 
     /// Lets a step that has just opened pass, if its time or its task's success has come already.
     pub(super) fn end_wait_if_over(&mut self, step: ExecutionId) {
-        let Some(open) = self.replica.executions.get(&step) else { return };
+        let Some(open) = self.replica.executions.get(&step).asserted("the step was just opened") else {
+            return;
+        };
         let awaited = self.replica.awaited_date(open).filter(|awaited| awaited.need == DateNeed::Success);
         let outcome = awaited.and_then(|it| self.replica.consumed_outcome(open.tenant, it.task, it.date));
         if outcome.is_some() || open.options().delay.is_some_and(|delay| delay.0 == 0) {

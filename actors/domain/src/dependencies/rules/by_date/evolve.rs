@@ -17,6 +17,7 @@ use crate::messages::event::Event;
 use crate::messages::record::Record;
 use crate::monitoring::rules::deadlines::moving_average;
 use crate::state::ClusterState;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::sealed::Sealed;
 use crate::workflows::Wait;
 
@@ -178,7 +179,9 @@ impl ClusterState {
 
     fn note_consumer(&mut self, step: &Execution) {
         let Some((awaited, date)) = self.awaited_outcome(step) else { return };
-        let Some((whole, _, planned)) = self.step_of(step) else { return };
+        let Some((whole, _, planned)) = self.step_of(step).asserted("only a step awaits an outcome") else {
+            return;
+        };
         // A rerun repeats only the work of its own date.
         if planned.step.wait().is_some_and(Wait::is_for_previous_date) {
             return;
@@ -411,7 +414,7 @@ impl ClusterState {
         if self.ready_rerun(key, date).is_some() {
             let day = self.by_date.day_mut(key, date);
             let join = day.join.get_or_insert_default();
-            let Some(rerun) = day.rerun.take() else { return };
+            let Some(rerun) = day.rerun.take().asserted("the rerun is ready") else { return };
             join.has_run = false;
             join.is_rerun = true;
             join.requesters.insert(rerun.by);

@@ -6,6 +6,7 @@ use std::ops::Deref;
 use super::runs::DueStep;
 use crate::base::identifier::{TaskId, TenantId};
 use crate::executions::state::Occurrence;
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Counted, account};
 
 /// What a step's entry in the index counts for.
@@ -52,7 +53,7 @@ impl DueSteps {
 
     pub(crate) fn forget(&mut self, tenant: TenantId) {
         for key in self.by_tenant.remove(&tenant).unwrap_or_default() {
-            self.all.remove(&key);
+            self.all.remove(&key).asserted("both indexes have a due step");
         }
     }
 

@@ -9,6 +9,7 @@ use crate::dependencies::by_date::{RERUN_TASKS_MAX, RerunEntry};
 use crate::executions::state::{Occurrence, Status};
 use crate::messages::event::RunOrigin;
 use crate::state::ClusterState;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::state::{Phase, Task};
 use crate::tasks::trigger::AfterCondition;
 
@@ -71,7 +72,9 @@ impl ClusterState {
         let mut stale = Vec::new();
         for join in graph.successors(tenant, task) {
             let Some(pending) = self.chains.uncounted.get(&(tenant, join)) else { continue };
-            let Some(after) = graph.after(tenant, join) else { continue };
+            let Some(after) = graph.after(tenant, join).asserted("a successor has predecessors") else {
+                continue;
+            };
             // A complete set is still here only if it has an outcome that is not a success.
             if after.tasks.iter().all(|awaited| pending.contains_key(awaited)) {
                 let others = pending.keys().filter(|other| self.is_renewed_within(tenant, **other, task));

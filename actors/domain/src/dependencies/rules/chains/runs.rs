@@ -15,6 +15,7 @@ use crate::messages::event::{EndedStep, RunEvent, RunOrigin, SkipReason};
 use crate::starts::counting::{Predecessor, RunRole};
 use crate::starts::rules::business_dates::dated_time;
 use crate::state::accounts::{RUN_BYTES, VALUE_BYTES, size_of_value};
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Tally, footprint};
 use crate::tasks::scheduling_rules::After;
 use crate::tasks::sealed::Sealed;
@@ -310,7 +311,9 @@ impl Chains {
 
     /// Marks the steps that an outcome determines as due, and removes the run if nothing remains.
     fn report(&mut self, id: ExecutionId, task: TaskId, end: &StepOutcome, record: EndRecord) {
-        let Some(run) = self.runs.get_mut(&id) else { return };
+        let Some(run) = self.runs.get_mut(&id).asserted("an outcome is reported to an open run") else {
+            return;
+        };
         run.recount(&mut self.held);
         let tenant = run.tenant;
         let correlation_id = run.correlation_id.clone();
@@ -339,7 +342,7 @@ impl Chains {
 
     /// Marks an undecided step as due if its condition can now be evaluated.
     fn evaluate_step(&mut self, id: ExecutionId, task: TaskId) {
-        let Some(run) = self.runs.get(&id) else { return };
+        let Some(run) = self.runs.get(&id).asserted("only an open run has steps to evaluate") else { return };
         let tenant = run.tenant;
         let forgotten = Bug::ForgottenStep.is_planted() && task.0.is_multiple_of(4);
         let decided = run.cancelled || run.steps.contains_key(&task) || forgotten;
@@ -366,7 +369,10 @@ impl Chains {
     /// Counts an end for a task that waits for several chains, or has `after` in a list of triggers.
     fn count(&mut self, task: TaskId, report: &OutcomeContext<'_>) {
         let key = (report.tenant, task);
-        let Some(after) = self.graph.after(report.tenant, task) else { return };
+        let Some(after) = self.graph.after(report.tenant, task).asserted("a successor has predecessors")
+        else {
+            return;
+        };
         if after.is_listed && Bug::IgnoredListedAfter.is_planted() {
             return;
         }

@@ -19,6 +19,7 @@ use crate::messages::response::{Accepted, Rejection};
 use crate::starts::StartSource;
 use crate::starts::counting::RunRole;
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::state::budget::{VISIT_COST, Work};
 use crate::tasks::scheduling_rules::SchedulingRules;
 
@@ -69,7 +70,10 @@ impl ApplyContext<'_> {
     /// Starts or skips a due step. Returns whether it did.
     fn follow_step(&mut self, (occurrence, task): StepKey) -> bool {
         let Some(due) = self.replica.chains.due.get(&(occurrence, task)) else { return false };
-        let Some(current) = self.replica.task(due.tenant, task) else { return false };
+        let Some(current) = self.replica.task(due.tenant, task).asserted("a deleted task has no due steps")
+        else {
+            return false;
+        };
         self.charge(VISIT_COST * (1 + current.activity.open.len()));
 
         if self.replica.has_start_rules() {

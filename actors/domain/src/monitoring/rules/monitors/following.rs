@@ -12,6 +12,7 @@ use crate::monitoring::monitor::{
     self, Expectation, MONITORS_PER_COMMAND_MAX, MonitorEvent, MonitorRun, MonitorSettings, WORKER, decide,
 };
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::decide::OpenExecutions;
 use crate::tasks::state::{Phase, Task};
 
@@ -164,7 +165,10 @@ impl ApplyContext<'_> {
             overdue = overdue.or((open.stage == Stage::Queued).then_some(ping));
             self.cancel_execution(open.id, RESET);
         }
-        let Some((monitor, task)) = self.monitored(tenant, id) else { return };
+        let Some((monitor, task)) = self.monitored(tenant, id).asserted("the monitor was just configured")
+        else {
+            return;
+        };
         let from_last_ping = monitor.last_ping.filter(|_| monitor.runs.is_empty());
         let from_last_ping =
             from_last_ping.and_then(|(at, _)| decide::one_period_after(&monitor, task, at, self.at));

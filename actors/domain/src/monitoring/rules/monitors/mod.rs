@@ -23,6 +23,7 @@ use crate::monitoring::monitor::{
     self, KeyDigest, MONITORS_PER_COMMAND_MAX, Monitor, MonitorEvent, MonitorTimer, PingKind,
 };
 use crate::state::ClusterState;
+use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Counted, account};
 use crate::tasks::plan::Timetable;
 use crate::tenants::rules::shards::Transfer;
@@ -103,9 +104,11 @@ impl Monitors {
 
     fn take(&mut self, tenant: TenantId, task: TaskId) -> Option<Arc<Monitor>> {
         let monitor = self.by_task.remove(&(tenant, task))?;
-        self.slugs.remove(&(tenant, monitor.settings.slug.clone(), task));
+        self.slugs
+            .remove(&(tenant, monitor.settings.slug.clone(), task))
+            .asserted("every monitor has a slug");
         if let Some(at) = monitor.deadline() {
-            self.deadlines.remove(&(at, tenant, task));
+            self.deadlines.remove(&(at, tenant, task)).asserted("every deadline is indexed");
         }
         Some(monitor)
     }

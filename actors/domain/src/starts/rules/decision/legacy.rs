@@ -17,6 +17,7 @@ use crate::placement::ConcurrencyLimit;
 use crate::starts::StartSource;
 use crate::starts::rules::backlog::{LISTED_JOBS_MAX, job_occurrence};
 use crate::state::apply::{ApplyContext, check_limit};
+use crate::state::assertions::Asserted as _;
 use crate::tasks::decide as task_rules;
 use crate::tasks::definition::Overlap;
 use crate::tasks::sealed::Sealed;
@@ -149,7 +150,9 @@ impl ApplyContext<'_> {
 
     /// Starts or skips a due step of a chain.
     pub(crate) fn legacy_follow(&mut self, slot: u32, occurrence: Occurrence, unmet: Option<SkipReason>) {
-        let Some(current) = self.replica.tasks.get(slot) else { return };
+        let Some(current) = self.replica.tasks.get(slot).asserted("a deleted task has no due steps") else {
+            return;
+        };
         let tenant = current.tenant;
         let events = self.start_of_step(current, occurrence, unmet);
         let events = self.skip_if_blocked(current, events, current.next);

@@ -251,7 +251,9 @@ impl ApplyContext<'_> {
 
     /// Releases a held execution in place of the queued ones of its task.
     pub(crate) fn give_turn(&mut self, key: TaskKey, next: ExecutionId, cause: ReleaseCause) {
-        let Some(task) = self.replica.task(key.0, key.1) else { return };
+        let Some(task) = self.replica.task(key.0, key.1) else {
+            return;
+        };
         debug_assert!(self.can_take_turn(task), "an execution that runs keeps its turn");
 
         let queued = self.rivals(task).filter(|open| open.stage == Stage::Queued);

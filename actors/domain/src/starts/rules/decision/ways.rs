@@ -20,6 +20,7 @@ use crate::starts::rules::backfills::Backfill;
 use crate::starts::rules::backlog::LISTED_JOBS_MAX;
 use crate::starts::{StartEvent, StartSource};
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::decide::{self as task_rules, OpenExecutions};
 use crate::tasks::definition::Overlap;
 use crate::tasks::state::{Phase, Task};
@@ -312,7 +313,11 @@ impl ApplyContext<'_> {
         let Some(open) = self.replica.executions.get(&id).filter(|_| self.replica.has_start_rules()) else {
             return;
         };
-        let Some(task) = self.replica.task(open.tenant, open.task) else { return };
+        let Some(task) =
+            self.replica.task(open.tenant, open.task).asserted("only an existing task is retried")
+        else {
+            return;
+        };
 
         let is_ahead = |other: &Execution| other.id != id && other.stage != Stage::Held;
         let follows_key =

@@ -9,6 +9,7 @@ use crate::messages::command::AttemptResult;
 use crate::messages::response::Rejection;
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::action::{Action, Operation};
 use crate::tasks::scheduling_rules::Requirement;
 use crate::tenants::shard::{Departure, Place, RelayedEnd, ShardFact, ShardRejection, ShardStep};
@@ -102,7 +103,12 @@ impl ApplyContext<'_> {
             return Err(ShardRejection::Pinned(execution).into());
         }
         self.record_move(TenantId::CLUSTER, name, ShardFact::Frozen { number, copied });
-        let digest = self.replica.frozen(name).map(|state| state.state_hash()).unwrap_or_default();
+        let digest = self
+            .replica
+            .frozen(name)
+            .map(|state| state.state_hash())
+            .asserted("the tenant was just frozen")
+            .unwrap_or_default();
         self.record_move(number, name, ShardFact::HandedOver { to, digest });
         self.retire_chain(name, number);
         Ok(())
@@ -122,7 +128,11 @@ impl ApplyContext<'_> {
     /// Keeps the end of an attempt for the target, which decides what follows from it.
     pub(crate) fn end_departed_attempt(&mut self, execution: ExecutionId, result: Option<&AttemptResult>) {
         let Some(attempt) = self.replica.attempt(execution) else { return };
-        let Some(name) = attempt.state.tenant_name(EXTRACTED).cloned() else { return };
+        let Some(name) =
+            attempt.state.tenant_name(EXTRACTED).cloned().asserted("a frozen state has its tenant")
+        else {
+            return;
+        };
         let end = RelayedEnd { execution, token: attempt.grant.token, result: result.cloned().map(Box::new) };
         self.record_move(attempt.tenant, &name, ShardFact::AttemptEnded(end));
     }

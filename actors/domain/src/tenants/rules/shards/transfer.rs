@@ -14,6 +14,7 @@ use crate::executions::state::Execution;
 use crate::messages::record::ChainHead;
 use crate::starts::rules::backfills::Backfill;
 use crate::state::ClusterState;
+use crate::state::assertions::Asserted as _;
 use crate::tasks::rules::bulk::Bulk;
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::Task;
@@ -169,7 +170,11 @@ impl ClusterState {
             self.bulks.insert(*id, Bulk { tenant, ..bulk.clone() });
         }
         for (id, backfill) in backfills.iter().filter(|(_, backfill)| backfill.tenant == transfer.from) {
-            let slot = self.index.get(tenant, backfill.task).unwrap_or(NO_SLOT);
+            let slot = self
+                .index
+                .get(tenant, backfill.task)
+                .asserted("a backfill ends with its task")
+                .unwrap_or(NO_SLOT);
             self.insert_backfill(*id, Backfill { tenant, slot, ..backfill.clone() });
         }
         let operations = bulk_operations.iter().filter(|(owner, _)| *owner == transfer.from);
