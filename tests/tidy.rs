@@ -396,3 +396,16 @@ fn schema_names_are_unique() {
     assert!(known.len() > 40, "the schemas were found");
     assert_no_violations(&violations, "schemas with a name that another one has");
 }
+
+/// The current rules reach the old ones only through methods, so a reader of a feature need not know them.
+#[test]
+fn only_the_domains_root_names_its_old_rules() {
+    let allowed = ["actors/domain/src/lib.rs", "tests/tidy"];
+    let mut violations = Vec::new();
+    for (file, text) in sources() {
+        if text.contains("old_rules") && !allowed.iter().any(|path| file.starts_with(path)) {
+            violations.push(file);
+        }
+    }
+    assert_no_violations(&violations, "files that name `old_rules`");
+}

@@ -15,6 +15,7 @@
 //! | `encoding` | the binary encoding, its format versions, and what each version added |
 //! | `messages` | commands, responses, events and records. A record is an event with its place in its tenant's hash chain |
 //! | `state` | [`ClusterState`](state::ClusterState): applying commands and records, deduplication, snapshots, and the memory accounts |
+//! | `old_rules` | the rules of old formats, as methods whose names start with `old_` |
 //! | `schedule` | cron expressions, intervals, time zones and calendars. The binary supplies the time zone data |
 //! | `expression` | conditions in a subset of CEL |
 //! | `tasks` | a task's `definition`, the `scheduling_rules` that decisions read, its `state`, and its `plan`, which only the proposer computes |
@@ -36,6 +37,7 @@ pub mod expression;
 pub mod hosts;
 pub mod messages;
 pub mod monitoring;
+mod old_rules;
 pub mod placement;
 pub mod schedule;
 pub mod starts;

@@ -40,11 +40,11 @@ pub(crate) const DIGEST_BYTES: usize = 8;
 /// Remembered responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {
-    responses: BTreeMap<CommandId, Remembered>,
-    by_time: BTreeMap<(Timestamp, CommandId), ()>,
+    pub(crate) responses: BTreeMap<CommandId, Remembered>,
+    pub(crate) by_time: BTreeMap<(Timestamp, CommandId), ()>,
     #[serde(serialize_with = "in_order_of_texts")]
-    keys: BTreeMap<Key, Keyed>,
-    keyed: BTreeMap<(Timestamp, TenantId, Arc<str>), ()>,
+    pub(crate) keys: BTreeMap<Key, Keyed>,
+    pub(crate) keyed: BTreeMap<(Timestamp, TenantId, Arc<str>), ()>,
     commands_floor: Timestamp,
     keys_floor: Timestamp,
     /// The logged time of the most recent ticks, oldest first.
@@ -84,7 +84,7 @@ fn start_of(digest: &[u8]) -> u64 {
 
 /// A key is not bound for an empty lease, which is polled repeatedly, or for a limit that passes. Other rejections are bound, so
 /// that a delayed earlier try of the same request is rejected too.
-fn binds_key(response: &CommandResponse) -> bool {
+pub(crate) fn binds_key(response: &CommandResponse) -> bool {
     match &response.outcome {
         Ok(accepted) => *accepted != Accepted::Leased(Vec::new()),
         Err(rejection) => !matches!(rejection, Rejection::TooMany { .. } | Rejection::MemoryFull(..)),
@@ -95,7 +95,7 @@ fn binds_key(response: &CommandResponse) -> bool {
 /// each that it passes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(from = "(TenantId, Arc<str>)")]
-struct Key {
+pub(crate) struct Key {
     tenant: TenantId,
     hash: u32,
     text: Arc<str>,
@@ -119,15 +119,15 @@ fn in_order_of_texts<S: Serializer>(keys: &BTreeMap<Key, Keyed>, serializer: S) 
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Keyed {
-    digest: [u8; 32],
-    response: Remembered,
+pub(crate) struct Keyed {
+    pub(crate) digest: [u8; 32],
+    pub(crate) response: Remembered,
 }
 
 /// A compact response. There may be one for every task created within the hour.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "CommandResponse", into = "CommandResponse")]
-enum Remembered {
+pub(crate) enum Remembered {
     /// Every one of these tasks was created.
     Created {
         index: u64,
@@ -190,8 +190,8 @@ impl Window {
         response.outcome.is_ok().then_some(Recalled::Refused(Rejection::KeyReused))
     }
 
-    /// As [`Window::remember`], from format 24.
-    pub(crate) fn remember_compactly(
+    /// Remembers a response by command id, and also by idempotency key unless it is an empty lease or reports a limit.
+    pub(crate) fn remember(
         &mut self,
         times: CommandTimes,
         tenant: TenantId,
@@ -216,28 +216,6 @@ impl Window {
             });
         }
         self.by_command.put(entry);
-    }
-
-    /// Remembers a response by command id, and also by idempotency key unless it is an empty lease or reports a limit.
-    pub fn remember(
-        &mut self,
-        times: CommandTimes,
-        tenant: TenantId,
-        command: CommandId,
-        idempotency: Option<&Idempotency>,
-        response: &CommandResponse,
-    ) {
-        let remembered = Remembered::from(response.clone());
-        if let Some(Idempotency { key, digest }) = idempotency.filter(|_| binds_key(response)) {
-            self.keyed.insert((times.at, tenant, key.clone()), ());
-            self.keys.insert(
-                (tenant, key.clone()).into(),
-                Keyed { digest: *digest, response: remembered.clone() },
-            );
-        }
-        // Not forgotten before it would be refused as expired: the client's clock may be ahead.
-        self.by_time.insert((times.at.max(times.issued_at), command), ());
-        self.responses.insert(command, remembered);
     }
 
     /// Clamps the floors that the leader requests, so that no response within the window is dropped.

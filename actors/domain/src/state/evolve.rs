@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use super::accounts::bytes_of_task;
 use super::corrections::same_trigger;
 use super::deduplication::{CommandTimes, Window};
 use super::{ClusterState, Tenant};
@@ -116,7 +115,7 @@ impl ClusterState {
             Event::CommandAnswered { command, issued_at, idempotency, answer: response } => {
                 let times = CommandTimes { at: header.at, issued_at: *issued_at };
                 let is_compact = self.supports(Capability::MemoryLimits);
-                let remember = if is_compact { Window::remember_compactly } else { Window::remember };
+                let remember = if is_compact { Window::remember } else { Window::old_remember };
                 remember(&mut self.window, times, header.tenant, *command, idempotency.as_ref(), response);
             }
             Event::WindowAdvanced { commands, keys } => self.forget_before(*commands, *keys, header.at),
@@ -282,7 +281,7 @@ impl ClusterState {
         self.index.insert(task.tenant, task.id, task.slot);
         self.name_index.add(&task);
         self.quotas.change(task.tenant, |used| used.tasks += 1);
-        self.accounts.tasks.add(task.tenant, bytes_of_task(&task));
+        self.accounts.tasks.add(task.tenant, task.old_account_bytes());
         self.accounts.sources.set_task(&task, true);
         self.tasks.put(task.slot, task);
     }

@@ -1,4 +1,4 @@
-//! Decisions about a task: fire, skip, miss, or start manually. From format 24, `starts/rules/decision` applies the overlap policy.
+//! Decisions about a task: fire, skip or miss. From format 24, `starts/rules/decision` applies the overlap policy.
 //!
 //! An already settled occurrence yields no events rather than a rejection: after a failover the new leader
 //! proposes it again, and a duplicate must change nothing.
@@ -10,8 +10,7 @@ use super::definition::Overlap;
 use super::misfire;
 use super::scheduling_rules::Timing;
 use super::state::{Override, PauseTerms, Phase, Task};
-use crate::base::identifier::{CommandId, ExecutionId};
-use crate::base::json::Json;
+use crate::base::identifier::ExecutionId;
 use crate::base::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, OVERRIDES_PER_TASK_MAX};
 use crate::base::planted::Bug;
 use crate::base::timestamp::Timestamp;
@@ -22,7 +21,7 @@ use crate::hosts::{AgentEvent, AgentRejection};
 use crate::messages::command::{
     Due, NewTask, OccurrenceOverride, Replanned, SetBack, SkippedRange, SkippedRangeCause,
 };
-use crate::messages::event::{CorrectionEvent, Event, PauseCause, ReleaseCause, SkipReason};
+use crate::messages::event::{CorrectionEvent, Event, PauseCause, SkipReason};
 use crate::messages::response::Rejection;
 
 /// The open executions that a decision may read.
@@ -255,103 +254,6 @@ pub fn set_back(task: &Task, revision: u64, item: &SetBack, now: Timestamp) -> O
     (revision == item.revision && task.is_ahead(now) && plausible).then_some(Event::Corrected(what))
 }
 
-/// Decides the execution of one instant of a backfill, under no overlap policy but the backfill's own
-/// concurrency.
-#[must_use]
-pub fn backfill(task: &Task, backfill: CommandId, instant: Timestamp) -> Event {
-    let occurrence = Occurrence::Backfill { backfill, instant };
-    Event::TaskScheduled {
-        slot: task.slot,
-        task: task.id,
-        execution: ExecutionId::of(task.id, occurrence, instant),
-        occurrence,
-        scheduled_at: instant,
-        task_version: task.version,
-        next: task.next,
-        held: false,
-        binding: None,
-        number: 0,
-    }
-}
-
-/// Decides a manual start under the overlap policy.
-///
-/// # Errors
-/// Currently none: a paused or finished task can be started manually too.
-pub fn run(
-    task: &Task,
-    open: &OpenExecutions,
-    occurrence: Occurrence,
-    now: Timestamp,
-) -> Result<Vec<Event>, Rejection> {
-    let following = Following { after_run: task.next, after_skip: task.next };
-    Ok(start(task, open, occurrence, now, following))
-}
-
-/// Decides a step of a chain: it is skipped if its condition cannot be met or its task is paused, else it
-/// begins under the overlap policy.
-#[must_use]
-pub fn follow(
-    task: &Task,
-    open: &OpenExecutions,
-    occurrence: Occurrence,
-    unmet: Option<SkipReason>,
-    scheduled_at: Timestamp,
-) -> Vec<Event> {
-    let idle = match task.phase() {
-        Phase::Active => None,
-        Phase::Paused => Some(SkipReason::Paused),
-        Phase::Finished => Some(SkipReason::Exhausted),
-    };
-    match unmet.or(idle) {
-        Some(reason) => vec![skipped(task, occurrence, scheduled_at, task.next, reason)],
-        None => {
-            let following = Following { after_run: task.next, after_skip: task.next };
-            start(task, open, occurrence, scheduled_at, following)
-        }
-    }
-}
-
-/// Decides whether an event starts a task. Returns no events if it does not match or the task is not active.
-#[must_use]
-pub(crate) fn match_event(
-    task: &Task,
-    open: &OpenExecutions,
-    event: CommandId,
-    published_at: Timestamp,
-    payload: &Json,
-) -> Vec<Event> {
-    let meets =
-        task.rules.listens.as_ref().is_some_and(|listening| listening.is_met_by(payload, published_at));
-    if !meets || task.phase() != Phase::Active {
-        return Vec::new();
-    }
-    let following = Following { after_run: task.next, after_skip: task.next };
-    start(task, open, Occurrence::Event(event), published_at, following)
-}
-
-/// Replaces a scheduled execution and its side effects with a skip, for a reason external to the task.
-#[must_use]
-pub(crate) fn skip_run(events: Vec<Event>, following: Option<Timestamp>, reason: SkipReason) -> Vec<Event> {
-    let run = events.iter().find(|event| matches!(event, Event::TaskScheduled { .. }));
-    let Some(Event::TaskScheduled { slot, task, execution, occurrence, scheduled_at, task_version, .. }) =
-        run
-    else {
-        return events;
-    };
-    vec![Event::TaskSkipped {
-        slot: *slot,
-        task: *task,
-        execution: *execution,
-        occurrence: *occurrence,
-        scheduled_at: *scheduled_at,
-        task_version: *task_version,
-        next: following,
-        reason,
-        binding: None,
-    }]
-}
-
 pub(crate) fn is_last_run(task: &Task) -> bool {
     task.rules.max_runs.is_some_and(|most| task.runs.saturating_add(1) >= most)
 }
@@ -361,13 +263,13 @@ fn missed(task: &Task, first: Timestamp, last: Timestamp, count: u32, next: Opti
 }
 
 /// The instant that follows an occurrence: a run counts against `max_runs`, a skip does not.
-struct Following {
-    after_run: Option<Timestamp>,
-    after_skip: Option<Timestamp>,
+pub(crate) struct Following {
+    pub(crate) after_run: Option<Timestamp>,
+    pub(crate) after_skip: Option<Timestamp>,
 }
 
 /// Starts an execution under the overlap policy, or skips it with the reason.
-fn start(
+pub(crate) fn start(
     task: &Task,
     open: &OpenExecutions,
     occurrence: Occurrence,
@@ -422,7 +324,7 @@ pub(crate) fn overlapping<'a>(
     task.activity.open.iter().filter_map(|id| open.get(id)).filter(|other| other.takes_turns())
 }
 
-fn skipped(
+pub(crate) fn skipped(
     task: &Task,
     occurrence: Occurrence,
     scheduled_at: Timestamp,
@@ -440,23 +342,6 @@ fn skipped(
         reason,
         binding: None,
     }
-}
-
-/// Decides which execution of the task may stop waiting, now that `earlier` ended.
-#[must_use]
-pub fn release(task: &Task, open: &OpenExecutions, earlier: ExecutionId) -> Option<Event> {
-    let mut waiting = None;
-    for other in overlapping(task, open) {
-        if other.stage != Stage::Held {
-            return None;
-        }
-        waiting = waiting.or(Some(other));
-    }
-    waiting.map(|other| released(other, ReleaseCause::Ended { earlier }))
-}
-
-fn released(waiting: &Execution, cause: ReleaseCause) -> Event {
-    Event::TaskReleased { task: waiting.task, execution: waiting.id, cause }
 }
 
 /// Decides whether a task is paused for consecutive failures. Due occurrences are settled first.

@@ -214,7 +214,7 @@ impl ApplyContext<'_> {
         if let Occurrence::Backfill { backfill, .. } = ended.occurrence {
             self.continue_backfill(backfill);
         } else if !self.replica.has_start_rules() {
-            self.legacy_release_after(ended);
+            self.old_release_after(ended);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The tenants' notifications, and their batch delivery below format 17.
+//! The tenants' notifications: their rules, channels and delivery progress.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use chrono_tz::Tz;
 use serde::{Deserialize, Serialize};
 
 use crate::base::identifier::{TaskId, TenantId};
-use crate::base::limits::{NOTIFICATIONS_MAX, PROBLEMS_MAX};
+use crate::base::limits::NOTIFICATIONS_MAX;
 use crate::base::planted::Bug;
 use crate::base::timestamp::Timestamp;
 use crate::encoding::codec::Since;
@@ -15,9 +15,7 @@ use crate::messages::event::Event;
 use crate::messages::record::{Record, RecordHeader};
 use crate::messages::response::{Accepted, Rejection};
 use crate::monitoring::incident::{IncidentEvent, IncidentRequest, Log, Selection, Tracker};
-use crate::monitoring::notification::{
-    Delivery, FailureStreak, NotificationEvent, NotificationRequest, Settlement,
-};
+use crate::monitoring::notification::{Delivery, FailureStreak, NotificationEvent, NotificationRequest};
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
 use crate::state::footprint::{Counted, account, footprint};
@@ -166,24 +164,6 @@ impl StoredNotification {
             _ => {}
         }
     }
-
-    fn settle(&mut self, at: Timestamp, settlement: &Settlement) {
-        self.settled = settlement.up_to;
-        self.begun = None;
-        self.delayed = None;
-        for (task, problem) in &settlement.problems {
-            match problem {
-                Some(problem) => drop(self.problems.insert(*task, *problem)),
-                None => {
-                    self.problems.remove(task);
-                    self.acknowledged.remove(task);
-                }
-            }
-        }
-        if settlement.delivery != Delivery::Nothing {
-            self.last = Some((at, settlement.delivery.clone()));
-        }
-    }
 }
 
 impl ClusterState {
@@ -207,7 +187,6 @@ impl ClusterState {
     pub(crate) fn evolve_notifications(&mut self, record: &Record, event: &NotificationEvent) {
         let tenant = record.header.tenant;
         let at = record.header.at;
-        let by = &record.header.actor;
         let Notifications { stored: all, trackers } = &mut self.notifications;
         match event {
             NotificationEvent::Put { name, version, rule, channel, .. } => {
@@ -224,14 +203,12 @@ impl ClusterState {
                     Arc::make_mut(tracker).evolve(name, &record.header, event);
                 }
             }
-            NotificationEvent::Begun { name, up_to, .. } => {
+            NotificationEvent::Begun { name, .. }
+            | NotificationEvent::Settled { name, .. }
+            | NotificationEvent::Acknowledged { name, .. }
+            | NotificationEvent::Escalated { name, .. } => {
                 if let Some(stored) = all.get_mut(&(tenant, name.clone())) {
-                    stored.begun = Some(*up_to);
-                }
-            }
-            NotificationEvent::Settled { name, settlement, .. } => {
-                if let Some(stored) = all.get_mut(&(tenant, name.clone())) {
-                    stored.settle(at, settlement);
+                    stored.old_evolve_cursor(&record.header, event);
                 }
             }
             NotificationEvent::Delayed { name, error, .. } => {
@@ -239,28 +216,14 @@ impl ClusterState {
                     stored.delayed = Some((at, error.clone()));
                 }
             }
-            NotificationEvent::Acknowledged { name, task, until, .. } => {
-                if let Some(stored) = all.get_mut(&(tenant, name.clone())) {
-                    stored.acknowledged.insert(*task, (*until, by.clone()));
-                }
-            }
-            NotificationEvent::Escalated { name, task, escalated, .. } => {
-                let stored = all.get_mut(&(tenant, name.clone()));
-                if let Some(problem) = stored.and_then(|stored| stored.problems.get_mut(task)) {
-                    problem.escalated = *escalated;
-                }
-            }
             NotificationEvent::Replayed { name, after, .. } => {
                 if let Some(stored) = all.get_mut(&(tenant, name.clone())) {
                     // The new version restarts any delivery in progress.
                     stored.version = stored.version.saturating_add(1);
-                    if let Some(tracker) = trackers.get_mut(&(tenant, name.clone())) {
-                        return Arc::make_mut(tracker).request_replay(*after);
+                    match trackers.get_mut(&(tenant, name.clone())) {
+                        Some(tracker) => Arc::make_mut(tracker).request_replay(*after),
+                        None => stored.old_evolve_cursor(&record.header, event),
                     }
-                    stored.settled = *after;
-                    stored.begun = None;
-                    stored.problems.clear();
-                    stored.acknowledged.clear();
                 }
             }
         }
@@ -303,53 +266,15 @@ impl ApplyContext<'_> {
                 find(name)?;
                 (NotificationEvent::Deleted { name: name.clone(), since }, Accepted::Done)
             }
-            NotificationRequest::Begin { name, version, up_to, .. } => {
-                let stored = find(name)?;
-                if stored.version != *version || stored.begun.is_some() || *up_to <= stored.settled {
-                    return Ok(Accepted::Done);
+            NotificationRequest::Begin { name, .. }
+            | NotificationRequest::Settle { name, .. }
+            | NotificationRequest::Delay { name, .. }
+            | NotificationRequest::Acknowledge { name, .. }
+            | NotificationRequest::Escalate { name, .. } => {
+                match find(name)?.old_decide_cursor(name, request)? {
+                    Some(event) => (event, Accepted::Done),
+                    None => return Ok(Accepted::Done),
                 }
-                (NotificationEvent::Begun { name: name.clone(), up_to: *up_to, since }, Accepted::Done)
-            }
-            NotificationRequest::Settle { name, version, settlement, .. } => {
-                let stored = find(name)?;
-                check_limit("tasks in one settlement", settlement.problems.len(), 2 * PROBLEMS_MAX)?;
-                let is_next = match stored.begun {
-                    Some(begun) => settlement.up_to == begun,
-                    None => settlement.delivery == Delivery::Nothing && settlement.up_to > stored.settled,
-                };
-                if stored.version != *version || !is_next {
-                    return Ok(Accepted::Done);
-                }
-                let settlement = settlement.clone();
-                (NotificationEvent::Settled { name: name.clone(), settlement, since }, Accepted::Done)
-            }
-            NotificationRequest::Delay { name, version, error, .. } => {
-                let stored = find(name)?;
-                if stored.version != *version || stored.begun.is_none() {
-                    return Ok(Accepted::Done);
-                }
-                let name = name.clone();
-                let error = error.clone();
-                (NotificationEvent::Delayed { name, error, since }, Accepted::Done)
-            }
-            NotificationRequest::Acknowledge { name, task, until, .. } => {
-                if !find(name)?.problems.contains_key(task) {
-                    return Err(Rejection::NoSuchProblem { since });
-                }
-                let name = name.clone();
-                let task = *task;
-                let until = *until;
-                (NotificationEvent::Acknowledged { name, task, until, since }, Accepted::Done)
-            }
-            NotificationRequest::Escalate { name, version, task, escalated, .. } => {
-                let stored = find(name)?;
-                if stored.version != *version || !stored.problems.contains_key(task) {
-                    return Ok(Accepted::Done);
-                }
-                let name = name.clone();
-                let task = *task;
-                let escalated = *escalated;
-                (NotificationEvent::Escalated { name, task, escalated, since }, Accepted::Done)
             }
             NotificationRequest::Replay { name, after, .. } => {
                 find(name)?;

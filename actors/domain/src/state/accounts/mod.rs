@@ -3,15 +3,13 @@
 //! Every field of the replica is listed here: under a kind of usage, or as free, with the reason. Its parts do the same with `account!`,
 //! and their items with `footprint!`. A new field therefore does not compile until somebody has decided what it costs.
 //!
-//! Invariant: the counts are a function of the state, so a replica that is restored from a snapshot has the same. Both they and those of
-//! [`legacy`] are kept in every format, so adopting a format counts nothing again.
+//! Invariant: the counts are a function of the state, so a replica that is restored from a snapshot has the same. Both they and the
+//! counts of format 24 are kept in every format, so adopting a format counts nothing again.
 
-mod legacy;
 mod sources;
 
 use std::collections::BTreeMap;
 
-pub(crate) use self::legacy::{RUN_BYTES, TASK_BYTES, VALUE_BYTES, bytes_of_task, size_of_value};
 pub(crate) use self::sources::bytes_of_rules;
 pub(crate) use self::sources::{Body, Sources};
 use super::ClusterState;
@@ -21,6 +19,7 @@ use crate::executions::state::Execution;
 use crate::placement::rules::lease_matching::MarkedJobs;
 use crate::placement::rules::queue_counts::QueueCounts;
 use crate::state::footprint::{Account, Tally, account, require_flat};
+use crate::tasks::sealed::Sealed;
 use crate::tenants::memory::MemoryUsage;
 
 /// What a task counts for beside its own fields: its places in the indexes, its share of small rules, and its row in the read models.
@@ -28,11 +27,22 @@ pub(crate) const TASK_INDEX_BYTES: usize = 256;
 /// What an execution counts for beside its own fields: its places in the queue and the indexes, and its row in the read models.
 pub(crate) const EXECUTION_INDEX_BYTES: usize = 280;
 
+// The fixed costs of the account of format 24. Decisions depend on them, so they never change.
+pub(crate) const TASK_BYTES: usize = 400;
+/// A run, each of its steps, a backfill, or a published event.
+pub(crate) const RUN_BYTES: usize = 400;
+/// A value in a list, such as a matrix.
+pub(crate) const VALUE_BYTES: usize = 80;
+
+pub(crate) fn size_of_value(value: Option<&Sealed>) -> usize {
+    value.map_or(0, Sealed::size)
+}
+
 /// What the replica derives from its tasks and executions as they come and go.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Accounts {
     pub(crate) sources: Sources,
-    // These four tallies and `definitions` belong to the legacy account.
+    // These four tallies and `definitions` belong to the account of format 24.
     pub(crate) tasks: Tally,
     pub(crate) bulks: Tally,
     pub(crate) backfills: Tally,
@@ -42,7 +52,7 @@ pub(crate) struct Accounts {
     pub(crate) returned: usize,
     pub(crate) marked: MarkedJobs,
     /// How many executions share a definition, by its task, version and size. It outlives a change of its task.
-    definitions: BTreeMap<(TenantId, TaskId, u32, usize), usize>,
+    pub(crate) definitions: BTreeMap<(TenantId, TaskId, u32, usize), usize>,
 }
 
 account! {
@@ -62,13 +72,13 @@ account! {
 
 impl Accounts {
     pub(crate) fn opened(&mut self, open: &Execution) {
-        self.add_legacy(open);
+        self.old_opened(open);
         self.marked.add(open);
         self.returned += usize::from(open.options().is_returned);
     }
 
     pub(crate) fn closed(&mut self, open: &Execution) {
-        self.remove_legacy(open);
+        self.old_closed(open);
         self.marked.remove(open);
         self.returned -= usize::from(open.options().is_returned);
     }
@@ -134,7 +144,7 @@ impl ClusterState {
         if self.supports(Capability::CompleteAccounts) {
             self.complete_memory_usage(tenant)
         } else {
-            self.legacy_memory_usage(tenant)
+            self.old_memory_usage(tenant)
         }
     }
 
@@ -142,7 +152,7 @@ impl ClusterState {
     pub(crate) fn with_accounts(mut self) -> Self {
         let accounts = &mut self.accounts;
         for task in self.tasks.iter() {
-            accounts.tasks.add(task.tenant, bytes_of_task(task));
+            accounts.tasks.add(task.tenant, task.old_account_bytes());
         }
         self.executions.values().for_each(|open| accounts.opened(open));
         self.bulks.values().for_each(|bulk| accounts.bulks.add(bulk.tenant, bulk.bytes()));

@@ -19,7 +19,6 @@ use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};
-use crate::state::accounts::bytes_of_task;
 use crate::state::apply::ApplyContext;
 use crate::state::assertions::Asserted as _;
 use crate::state::{CLUSTER_TENANT, ClusterState};
@@ -86,7 +85,7 @@ impl ClusterState {
             self.quotas.change(tenant, |used| {
                 used.tasks = used.tasks.checked_sub(1).asserted("every task is counted").unwrap_or(0)
             });
-            self.accounts.tasks.remove(tenant, bytes_of_task(&gone));
+            self.accounts.tasks.remove(tenant, gone.old_account_bytes());
             self.accounts.sources.set_task(&gone, false);
             self.listeners.remove(tenant, task, &gone.rules);
             self.unregister_rules(tenant, &gone.rules);

@@ -60,7 +60,7 @@ use crate::workflows::{Plan, SkipCause, WorkflowEvent};
 pub(crate) struct Workflows {
     runs: Counted<ExecutionId, Arc<WorkflowRun>>,
     /// The runs that have a next move, by tenant.
-    due: BTreeMap<TenantId, DueRuns>,
+    pub(crate) due: BTreeMap<TenantId, DueRuns>,
     /// Plans by the digest of their definition, so that runs share them. It does not affect behaviour.
     plans: BTreeMap<Hash, Weak<Plan>>,
     /// The plans that the runs of each tenant use, by their definition.
@@ -95,13 +95,13 @@ footprint! {
 
 /// One tenant's runs that have a next move.
 #[derive(Clone, Debug, Default)]
-struct DueRuns {
+pub(crate) struct DueRuns {
     /// Those whose move ends work, or opens their only step.
-    unconditional: BTreeSet<ExecutionId>,
+    pub(crate) unconditional: BTreeSet<ExecutionId>,
     /// Those that would open their only step, but do not [lead].
     trailing: BTreeSet<ExecutionId>,
     /// Those that have an open step, and may open another.
-    growing: BTreeSet<ExecutionId>,
+    pub(crate) growing: BTreeSet<ExecutionId>,
 }
 
 impl Workflows {

@@ -7,7 +7,6 @@ use super::reach::Reach;
 use super::run::{Move, WorkflowRun};
 use crate::base::identifier::ExecutionId;
 use crate::base::json::Json;
-use crate::base::limits::{GRANTS_PER_COMMAND_MAX, STEPS_PER_COMMAND_MAX};
 use crate::base::planted::Bug;
 use crate::base::timestamp::Timestamp;
 use crate::encoding::codec::Since;
@@ -29,24 +28,16 @@ use crate::workflows::{Axis, Matrix, MatrixError, Plan, PlannedStep, WorkflowEve
 impl ApplyContext<'_> {
     /// Starts the workflows whose resources are free, up to the bound.
     pub(crate) fn start_workflows(&mut self) {
-        if self.replica.is_metered() {
-            return self.take_turns(
-                Work::Runs,
-                self.replica.queue.tenants_with_workflows(),
-                |step, tenant| {
-                    step.replica.queue.next_workflow_of(tenant).is_some_and(|run| step.start_workflow(run))
-                },
-            );
+        if !self.replica.is_metered() {
+            return self.old_start_workflows();
         }
-        for _ in 0..GRANTS_PER_COMMAND_MAX {
-            if !self.replica.queue.next_workflow().is_some_and(|run| self.start_workflow(run)) {
-                return;
-            }
-        }
+        self.take_turns(Work::Runs, self.replica.queue.tenants_with_workflows(), |step, tenant| {
+            step.replica.queue.next_workflow_of(tenant).is_some_and(|run| step.start_workflow(run))
+        });
     }
 
     /// Returns whether the run has left the queue.
-    pub(super) fn start_workflow(&mut self, execution: ExecutionId) -> bool {
+    pub(crate) fn start_workflow(&mut self, execution: ExecutionId) -> bool {
         if self.dequeue_if_disallowed(execution) {
             return true;
         }
@@ -66,23 +57,17 @@ impl ApplyContext<'_> {
 
     /// Makes the moves that are due, up to the bound.
     pub(crate) fn follow_workflows(&mut self) {
-        if self.replica.is_metered() {
-            let tenants = self.replica.workflows.due.keys().copied().collect();
-            return self.take_turns(Work::Steps, tenants, |step, tenant| {
-                step.replica.next_run_of(tenant).is_some_and(|run| step.make_move(run))
-            });
+        if !self.replica.is_metered() {
+            return self.old_follow_workflows();
         }
-        for _ in 0..STEPS_PER_COMMAND_MAX {
-            let due = self.replica.workflows.due.values();
-            let first = due.flat_map(|due| [due.unconditional.first(), due.growing.first()]).flatten().min();
-            if !first.copied().is_some_and(|run| self.make_move(run)) {
-                return;
-            }
-        }
+        let tenants = self.replica.workflows.due.keys().copied().collect();
+        self.take_turns(Work::Steps, tenants, |step, tenant| {
+            step.replica.next_run_of(tenant).is_some_and(|run| step.make_move(run))
+        });
     }
 
     /// Makes the next move of a run. Returns whether it has one.
-    fn make_move(&mut self, id: ExecutionId) -> bool {
+    pub(crate) fn make_move(&mut self, id: ExecutionId) -> bool {
         let Some(whole) = self.replica.executions.get(&id).cloned() else { return false };
         let Some(run) = self.replica.workflow_run(id) else { return false };
         let Some(next) = run.next_move() else { return false };

@@ -78,7 +78,7 @@ impl ClusterState {
 
     /// The document into which a step's `if` and `matrix` point: the run's cause, with `parameters` and `steps`.
     /// Of the results, it has those of `results`. Also returns the bytes that were parsed.
-    fn decision_values(
+    pub(crate) fn decision_values(
         &self,
         whole: &Execution,
         run: &WorkflowRun,
@@ -116,7 +116,7 @@ impl ApplyContext<'_> {
         planned: &PlannedStep,
     ) -> Result<Json, String> {
         if !self.replica.supports(Capability::BoundedDecisions) {
-            return Ok(self.legacy_values_for_decision(whole, run, planned));
+            return Ok(self.old_values_for_decision(whole, run, planned));
         }
         let step = &planned.step;
         let expressions = run.expressions_of_decision(planned);
@@ -165,36 +165,6 @@ impl ApplyContext<'_> {
             }
             Axis::Values(_) => Ok(()),
         })
-    }
-
-    /// It reads the results of all steps that are referred to, and charges an estimate.
-    fn legacy_values_for_decision(
-        &self,
-        whole: &Execution,
-        run: &WorkflowRun,
-        planned: &PlannedStep,
-    ) -> Json {
-        let steps = &run.plan.steps;
-        let approvals =
-            planned.ancestors.iter().map(|it| &steps[*it]).filter(|it| it.is_conditional_approval());
-        let expressions: Vec<_> = approvals
-            .chain([planned])
-            .chain(steps.iter().filter(|_| planned.is_set_up()))
-            .filter_map(|it| it.step.options.expression.as_ref())
-            .collect();
-        if planned.step.condition.is_empty() && planned.step.matrix.is_empty() && expressions.is_empty() {
-            return Json::null();
-        }
-
-        let (values, bytes) = self.replica.decision_values(whole, run, planned, &planned.decision_reads);
-        let expected: usize =
-            planned.step.condition.iter().map(|(pointer, value)| pointer.len() + value.len()).sum();
-        self.charge(JSON_BYTE_COST * (bytes + expected));
-        if !expressions.is_empty() {
-            let edges: usize = steps.iter().map(|step| step.needs.len()).sum();
-            self.charge(expressions.iter().map(|expression| expression.cost(bytes) + edges).sum());
-        }
-        values
     }
 
     /// The [document](AttemptValues::document) from which the call of an open step takes its values.

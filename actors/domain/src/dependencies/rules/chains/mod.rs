@@ -54,7 +54,7 @@ pub struct Chains {
     /// Who caused those outcomes, by the joining task.
     join_requesters: Counted<(TenantId, TaskId), BTreeSet<Arc<str>>>,
     /// Steps that are to be started or skipped.
-    due: DueSteps,
+    pub(crate) due: DueSteps,
     /// The runs that belong to backfills: an index that is rebuilt from `runs`.
     backfilled: BTreeSet<(CommandId, ExecutionId)>,
     pub(crate) held: Tally,

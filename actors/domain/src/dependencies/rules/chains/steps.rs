@@ -7,7 +7,7 @@ use super::Chains;
 use super::due::StepKey;
 use crate::base::collecting::CollectTree as _;
 use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::limits::{CHAIN_TASKS_MAX, RETRIED_DEFINITIONS_BYTES_MAX, STEPS_PER_COMMAND_MAX};
+use crate::base::limits::{CHAIN_TASKS_MAX, RETRIED_DEFINITIONS_BYTES_MAX};
 use crate::encoding::capability::Capability;
 use crate::encoding::codec::Since;
 use crate::executions::decide as execution_rules;
@@ -55,20 +55,16 @@ impl ApplyContext<'_> {
     }
 
     fn follow_chains(&mut self) {
-        if self.replica.is_metered() {
-            return self.take_turns(Work::Chains, self.replica.chains.due.tenants(), |step, tenant| {
-                step.replica.chains.due.first_of(tenant).is_some_and(|key| step.follow_step(key))
-            });
+        if !self.replica.is_metered() {
+            return self.old_follow_chains();
         }
-        for _ in 0..STEPS_PER_COMMAND_MAX {
-            if !self.replica.chains.due.keys().next().copied().is_some_and(|key| self.follow_step(key)) {
-                return;
-            }
-        }
+        self.take_turns(Work::Chains, self.replica.chains.due.tenants(), |step, tenant| {
+            step.replica.chains.due.first_of(tenant).is_some_and(|key| step.follow_step(key))
+        });
     }
 
     /// Starts or skips a due step. Returns whether it did.
-    fn follow_step(&mut self, (occurrence, task): StepKey) -> bool {
+    pub(crate) fn follow_step(&mut self, (occurrence, task): StepKey) -> bool {
         let Some(due) = self.replica.chains.due.get(&(occurrence, task)) else { return false };
         let Some(current) = self.replica.task(due.tenant, task).asserted("a deleted task has no due steps")
         else {
@@ -79,7 +75,7 @@ impl ApplyContext<'_> {
         if self.replica.has_start_rules() {
             self.record_decision(due.tenant, self.decide_chained(current, occurrence, due.unmet.clone()));
         } else {
-            self.legacy_follow(current.slot, occurrence, due.unmet.clone());
+            self.old_follow_step(current.slot, occurrence, due.unmet.clone());
         }
         true
     }

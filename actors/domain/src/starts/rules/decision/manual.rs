@@ -63,10 +63,7 @@ impl ApplyContext<'_> {
     /// Starts jobs without options. The response names the first.
     pub(crate) fn run(&mut self, task: TaskId, way: StartSource, values: &[Option<Sealed>]) -> StartResult {
         if !self.replica.has_start_rules() {
-            return match values {
-                [parameters] if way == StartSource::Manual => self.legacy_run(task, parameters.as_ref()),
-                _ => self.legacy_bulk_run(task, values),
-            };
+            return self.old_run(task, way, values);
         }
         let jobs: Vec<_> = values.iter().cloned().map(NewJob::new).collect();
         let execution =

@@ -8,7 +8,6 @@
 
 mod holds;
 mod keys;
-mod legacy;
 mod manual;
 mod obstacles;
 mod turns;
@@ -96,7 +95,7 @@ impl Start {
         StartOptions::of(self.binding.as_deref())
     }
 
-    fn scheduled(self, task: &Task, held: bool) -> Event {
+    pub(crate) fn scheduled(self, task: &Task, held: bool) -> Event {
         let Self { execution, occurrence, scheduled_at, binding, next_after_run: next, .. } = self;
         let Task { slot, id: task, version: task_version, .. } = *task;
         Event::TaskScheduled {
@@ -173,7 +172,7 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// Whether the table applies. Older formats keep the decisions in [`legacy`].
+    /// Whether the table applies. Older formats decide in the methods whose names start with `old_`.
     pub(crate) fn has_start_rules(&self) -> bool {
         self.supports(Capability::StartRules)
     }

@@ -61,7 +61,7 @@ impl ApplyContext<'_> {
         Decision::Open(events)
     }
 
-    pub(super) fn rivals<'s>(&'s self, task: &'s Task) -> impl Iterator<Item = &'s Execution> {
+    pub(crate) fn rivals<'s>(&'s self, task: &'s Task) -> impl Iterator<Item = &'s Execution> {
         overlapping(task, &self.replica.executions).map(|open| &**open)
     }
 

@@ -34,8 +34,7 @@ impl ApplyContext<'_> {
         fire: impl FnOnce(&Task, &OpenExecutions) -> Vec<Event>,
     ) -> Vec<Event> {
         if !self.replica.has_start_rules() {
-            let events = fire(&self.with_host_overlap(task), &self.replica.executions);
-            return self.skip_if_blocked(task, events, next_after_skip);
+            return self.old_decide_scheduled(task, next_after_skip, fire);
         }
 
         let events = fire(task, &OpenExecutions::new());
@@ -67,14 +66,7 @@ impl ApplyContext<'_> {
         payload: &Json,
     ) -> Vec<Event> {
         if !self.replica.has_start_rules() {
-            let events = task_rules::match_event(
-                &self.with_host_overlap(task),
-                &self.replica.executions,
-                event,
-                at,
-                payload,
-            );
-            return self.skip_if_blocked(task, events, task.next);
+            return self.old_decide_event(task, event, at, payload);
         }
 
         let Some((matched, error)) = self.match_filters(task, name, at, payload) else { return Vec::new() };
@@ -185,7 +177,7 @@ impl ApplyContext<'_> {
         instant: Timestamp,
     ) -> Vec<Event> {
         if !self.replica.has_start_rules() {
-            return vec![task_rules::backfill(task, backfill, instant)];
+            return vec![task.old_backfill_start(backfill, instant)];
         }
 
         let mut start = Start::new(way, task, Occurrence::Backfill { backfill, instant }, instant);
@@ -230,7 +222,7 @@ impl ApplyContext<'_> {
     /// Why a run may not call a task. The text is stored in events.
     pub(crate) fn check_call(&self, whole: &Execution, task: &Task) -> Result<(), String> {
         if !self.replica.has_start_rules() {
-            return self.legacy_check_call(task);
+            return self.old_check_call(task);
         }
 
         let runs = self.replica.callers_from(whole.caller()).chain([whole]);
@@ -255,7 +247,7 @@ impl ApplyContext<'_> {
         mut binding: ExecutionInputs,
     ) -> Decision {
         if !self.replica.has_start_rules() {
-            return Decision::Open(vec![self.legacy_call(whole, step, task, binding)]);
+            return Decision::Open(vec![self.old_decide_call(whole, step, task, binding)]);
         }
 
         binding.requesters.extend(self.replica.author_as_requester(whole, task));

@@ -1,37 +1,21 @@
 //! The memory accounts of format 24, which decide until the cluster adopts [`Capability::CompleteAccounts`].
 //!
-//! Nodes of release 0.4.0 must reach the same decisions, so these costs never change and nothing is added to them.
+//! They are kept in every format, so adopting a format counts nothing again.
 //!
 //! [`Capability::CompleteAccounts`]: crate::encoding::capability::Capability::CompleteAccounts
 
-use super::Accounts;
 use crate::base::identifier::TenantId;
 use crate::base::planted::Bug;
 use crate::executions::state::Execution;
 use crate::state::ClusterState;
+use crate::state::accounts::{Accounts, RUN_BYTES, TASK_BYTES, VALUE_BYTES, size_of_value};
 use crate::state::footprint::Account;
-use crate::tasks::sealed::Sealed;
 use crate::tasks::state::Task;
 use crate::tenants::memory::MemoryUsage;
 
-pub(crate) const TASK_BYTES: usize = 400;
 const EXECUTION_BYTES: usize = 1_000;
-/// A run, each of its steps, a backfill, or a published event.
-pub(crate) const RUN_BYTES: usize = 400;
-/// A value in a list, such as a matrix.
-pub(crate) const VALUE_BYTES: usize = 80;
 /// A shorter definition is covered by the fixed cost of its executions.
 const COUNTED_DEFINITION_BYTES_MIN: usize = 512;
-
-pub(crate) fn size_of_value(value: Option<&Sealed>) -> usize {
-    value.map_or(0, Sealed::size)
-}
-
-pub(crate) fn bytes_of_task(task: &Task) -> usize {
-    let state = &task.activity.carryover;
-    let state_bytes = size_of_value(state.watermarks.as_ref()) + state.exemptions.memory_bytes();
-    TASK_BYTES + task.definition.size() + state_bytes
-}
 
 fn bytes_of(open: &Execution) -> usize {
     let bound = open.binding.as_ref().map_or(0, |binding| {
@@ -53,8 +37,16 @@ fn bytes_of(open: &Execution) -> usize {
     EXECUTION_BYTES + bound + size_of_value(open.cause.as_ref()) + size_of_value(open.retry_items.as_ref())
 }
 
+impl Task {
+    pub(crate) fn old_account_bytes(&self) -> usize {
+        let state = &self.activity.carryover;
+        let state_bytes = size_of_value(state.watermarks.as_ref()) + state.exemptions.memory_bytes();
+        TASK_BYTES + self.definition.size() + state_bytes
+    }
+}
+
 impl Accounts {
-    pub(super) fn add_legacy(&mut self, open: &Execution) {
+    pub(crate) fn old_opened(&mut self, open: &Execution) {
         self.executions.add(open.tenant, bytes_of(open));
 
         let size = open.definition.size();
@@ -68,7 +60,7 @@ impl Accounts {
         }
     }
 
-    pub(super) fn remove_legacy(&mut self, open: &Execution) {
+    pub(crate) fn old_closed(&mut self, open: &Execution) {
         if !Bug::LeakedAccount.is_planted() {
             self.executions.remove(open.tenant, bytes_of(open));
         }
@@ -85,7 +77,7 @@ impl Accounts {
 }
 
 impl ClusterState {
-    pub(super) fn legacy_memory_usage(&self, tenant: Option<TenantId>) -> MemoryUsage {
+    pub(crate) fn old_memory_usage(&self, tenant: Option<TenantId>) -> MemoryUsage {
         let Accounts { tasks, bulks, backfills, executions, .. } = &self.accounts;
         MemoryUsage {
             tasks: tasks.of(tenant) + bulks.of(tenant),
