@@ -48,7 +48,7 @@ impl Occurrence {
         Self::Joined { end: DATED_JOIN | u64::from(date.0.cast_unsigned()) << 16 | u64::from(round) }
     }
 
-    /// Its business date, if it is the run of a join by date.
+    /// The occurrence's business date, if it is the run of a join by date.
     #[must_use]
     pub fn date(self) -> Option<Day> {
         let Self::Joined { end } = self else { return None };
@@ -99,7 +99,7 @@ pub enum DateNeed {
 pub struct AwaitedDate {
     /// The task.
     pub task: TaskId,
-    /// Its business date.
+    /// The business date that is awaited.
     pub date: Day,
     /// What ends the wait.
     pub need: DateNeed,
@@ -154,7 +154,7 @@ pub struct DatePlan {
 pub struct Risk {
     /// The task that has the deadline.
     pub task: TaskId,
-    /// Its execution, if it has started.
+    /// The execution that is at risk, if it has started.
     pub execution: Option<ExecutionId>,
     /// The scheduled time.
     pub scheduled_at: Timestamp,
@@ -234,7 +234,7 @@ pub enum DateRequest {
         task: TaskId,
         /// The scheduled time of the occurrence.
         at: Timestamp,
-        /// Its business date.
+        /// The task's business date.
         date: Day,
         /// The operator's reason.
         reason: Arc<str>,

@@ -17,9 +17,9 @@ const FIXED_BYTES: usize = 48;
 /// One file of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Artifact {
-    /// Its path below the program's working directory; see [`is_path`].
+    /// The artifact's path below the program's working directory; see [`is_path`].
     pub path: Arc<str>,
-    /// Its size.
+    /// The artifact's size.
     pub bytes: u64,
     /// The SHA-256 digest of its content.
     pub sha256: Hash,
@@ -27,7 +27,7 @@ pub struct Artifact {
     pub executable: bool,
     /// Whether it matched the action's `junit`, and so is a test report.
     pub junit: bool,
-    /// Its target, if it is a symbolic link; see [`link_destination`]. A link has no content.
+    /// The artifact's target, if it is a symbolic link; see [`link_destination`]. A link has no content.
     #[serde(with = "Since::<23>")]
     pub link: Option<Arc<str>>,
     /// On the first file that a worker or target has delivered: the node that received them all.

@@ -41,7 +41,7 @@ pub enum BulkAction {
 }
 
 impl BulkAction {
-    /// Its name in the API.
+    /// The action's name in the API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -63,15 +63,15 @@ impl BulkAction {
 /// An operation and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BulkOperation {
-    /// Its id.
+    /// The operation's id.
     pub id: CommandId,
     /// What it does.
     pub action: BulkAction,
-    /// Its executions.
+    /// The operation's executions.
     pub filter: ExecutionFilter,
     /// The logged time of its count. Executions that fail or open later are not part of it.
     pub counted_at: Timestamp,
-    /// That count.
+    /// The number of executions that were counted.
     pub total: u64,
     /// The names of its requester's roles.
     pub roles: Vec<String>,
@@ -79,7 +79,7 @@ pub struct BulkOperation {
     pub groups: Vec<String>,
     /// The id of its requester's API key.
     pub api_key: Option<u64>,
-    /// Its requester.
+    /// The operation's requester.
     pub requested_by: Arc<str>,
     /// The correlation ID of its request and its batches.
     pub correlation_id: Arc<str>,
@@ -200,9 +200,9 @@ impl fmt::Display for Refusal {
 pub struct RefusalGroup {
     /// The first of them.
     pub refusal: Refusal,
-    /// Its execution.
+    /// One of the refused executions.
     pub example: ExecutionId,
-    /// Their number.
+    /// The number of refused executions.
     pub count: u64,
 }
 
@@ -228,7 +228,7 @@ pub enum BulkRequest {
         id: CommandId,
         /// The cursor from which the batch was selected. It is rejected if that has moved.
         cursor: Option<ExecutionId>,
-        /// Its executions.
+        /// The batch's executions.
         steps: Vec<BulkStep>,
         /// The cursor after it; `None` completes the operation.
         next: Option<ExecutionId>,

@@ -24,7 +24,7 @@ pub enum FailureClass {
     Connection,
     /// Anything else, such as a program that cannot be started.
     Other,
-    /// Its inputs cannot be substituted into its action, so a retry would fail too.
+    /// The attempt's inputs cannot be substituted into its action, so a retry would fail too.
     Inputs,
     /// Connecting to the target failed, so nothing was sent.
     Unconnected,
@@ -32,7 +32,7 @@ pub enum FailureClass {
     Died,
     /// The worker's configuration does not allow it: nothing was sent or started.
     NotAllowed,
-    /// Its worker has reported that no retry can help.
+    /// The attempt's worker has reported that no retry can help.
     Permanent(Since<23>),
 }
 
@@ -81,7 +81,7 @@ impl FailureClass {
 pub struct Failure {
     /// A human-readable message.
     pub error: Arc<str>,
-    /// Its result as JSON text.
+    /// The attempt's result as JSON text.
     pub result: Option<Sealed>,
     /// The failure class.
     pub class: FailureClass,

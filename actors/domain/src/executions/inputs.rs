@@ -25,14 +25,14 @@ pub struct ExecutionInputs {
     pub parameters: Option<Sealed>,
     /// The name of its step, in a workflow.
     pub step: Option<Arc<str>>,
-    /// Its item of the step's matrix, as a JSON object.
+    /// The execution's item of the step's matrix, as a JSON object.
     pub matrix: Option<Sealed>,
     /// Who has asked for it, if it is a workflow or another task follows it; and who has joined it by its key.
     pub requesters: BTreeSet<Arc<str>>,
-    /// Its host, in a run on each host.
+    /// The execution's host, in a run on each host.
     #[serde(with = "Since::<20>")]
     pub host: Option<Arc<str>>,
-    /// Its loan, if its occurrence was lent to a host.
+    /// The execution's loan, if its occurrence was lent to a host.
     #[serde(with = "Since::<20>")]
     pub lent: Option<Arc<Lent>>,
     /// The timer that started it.
@@ -79,7 +79,7 @@ pub struct StartOptions {
     pub override_reason: Option<Arc<str>>,
     /// Only in the state: a worker has handed it back without starting it, and it is not yet offered again.
     pub is_returned: bool,
-    /// Its number among the runs of its task, if an attempt [may need it](crate::starts::run_values).
+    /// The execution's number among the runs of its task, if an attempt [may need it](crate::starts::run_values).
     pub number: Option<u64>,
     /// Whether it takes turns with its task's executions even in a backfill or a manual retry.
     pub is_exclusive: bool,
@@ -101,7 +101,7 @@ pub struct StartOptions {
     pub hand_backs: Option<Box<HandBacks>>,
     /// Only in the state: the last attempt that was kept beyond its timeout.
     pub overrun_token: Option<u64>,
-    /// Its shard, if its step has `split`.
+    /// The execution's shard, if its step has `split`.
     pub shard: Option<Box<crate::workflows::split::TestShard>>,
     /// Whether its latest manual retry changed its values, or gave its workflow the current definition.
     #[serde(with = "Since::<25>")]
@@ -166,9 +166,9 @@ impl StartOptions {
 /// The step that waits for a called execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
-    /// Its run.
+    /// The calling run.
     pub run: ExecutionId,
-    /// Its execution.
+    /// The execution of the calling step.
     pub step: ExecutionId,
 }
 

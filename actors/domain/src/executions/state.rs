@@ -26,13 +26,13 @@ pub enum Status {
     Retrying,
     /// It succeeded.
     Succeeded,
-    /// Its last attempt failed.
+    /// The execution's last attempt failed.
     Failed,
     /// It was cancelled.
     Cancelled,
-    /// Its last attempt timed out.
+    /// The execution's last attempt timed out.
     TimedOut,
-    /// Its worker was lost and it may not be retried.
+    /// The execution's worker was lost and it may not be retried.
     Lost,
     /// It was never started, for a reason.
     Skipped,
@@ -164,19 +164,19 @@ impl Occurrence {
 /// One execution that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Execution {
-    /// Its identifier, derived from the task and the occurrence.
+    /// The execution's identifier, derived from the task and the occurrence.
     pub id: ExecutionId,
-    /// Its task.
+    /// The execution's task.
     pub task: TaskId,
     /// The slot of its task.
     pub slot: u32,
-    /// Its tenant.
+    /// The execution's tenant.
     pub tenant: TenantId,
     /// The version of the definition that it runs.
     pub task_version: u32,
     /// The occurrence that triggered it.
     pub occurrence: Occurrence,
-    /// Its scheduled time.
+    /// The execution's scheduled time.
     pub scheduled_at: Timestamp,
     /// When it was queued.
     pub fired_at: Timestamp,
@@ -184,18 +184,18 @@ pub struct Execution {
     pub queued_at: Timestamp,
     /// The index of the log entry that queued it.
     pub log_index: u64,
-    /// Its correlation ID.
+    /// The execution's correlation ID.
     pub correlation_id: Arc<str>,
     /// The rules derived from its definition.
     pub rules: Arc<SchedulingRules>,
-    /// Its definition.
+    /// The execution's definition.
     #[serde(serialize_with = "Sealed::serialize_definition")]
     pub definition: Sealed,
     /// The priority, from 0 to 9.
     pub priority: u8,
-    /// Its place in the queue among those of its priority.
+    /// The execution's place in the queue among those of its priority.
     pub turn: u64,
-    /// Its stage.
+    /// The execution's stage.
     pub stage: Stage,
     /// Attempts granted so far.
     pub attempts: u32,
@@ -205,7 +205,7 @@ pub struct Execution {
     pub cancelling: Option<CancelCause>,
     /// JSON text of a list: the items that failed last, for the next attempt.
     pub retry_items: Option<Sealed>,
-    /// Its cause document as JSON text, if it was supplied by a manual retry.
+    /// The execution's cause document as JSON text, if it was supplied by a manual retry.
     pub cause: Option<Sealed>,
     /// Who requested it; `None` if the schedule did.
     #[serde(with = "Since::<13>")]
@@ -213,7 +213,7 @@ pub struct Execution {
     /// Attempts whose worker was lost since it was last opened. Counted from format 16 on.
     #[serde(with = "Since::<16>")]
     pub losses: u32,
-    /// Its parameters, or its place in a workflow.
+    /// The execution's parameters, or its place in a workflow.
     #[serde(with = "Since::<19>")]
     pub binding: Option<Arc<ExecutionInputs>>,
 }
@@ -238,7 +238,7 @@ impl Execution {
         if self.correlation_id.is_empty() { self.id.to_string().into() } else { self.correlation_id.clone() }
     }
 
-    /// Its status as the API shows it.
+    /// The execution's status as the API shows it.
     #[must_use]
     pub fn status(&self) -> Status {
         match self.stage {
@@ -248,7 +248,7 @@ impl Execution {
         }
     }
 
-    /// Its host, if it is a step's execution on one of several hosts.
+    /// The execution's host, if it is a step's execution on one of several hosts.
     #[must_use]
     pub fn host(&self) -> Option<&Arc<str>> {
         self.binding.as_ref()?.host.as_ref()
@@ -352,7 +352,7 @@ pub enum Stage {
     Running(Grant),
     /// It waits for the time of its next attempt.
     Retrying {
-        /// That time.
+        /// The time of the next attempt.
         until: Timestamp,
     },
     /// It is a workflow whose steps run, or a step whose call runs. No worker holds it, and no token can end it.
@@ -416,7 +416,7 @@ pub enum Holder {
     Agent {
         /// The name of the host.
         name: Arc<str>,
-        /// Its loan, if the host started the attempt by itself.
+        /// The execution's loan, if the host started the attempt by itself.
         lent: Option<Arc<Lent>>,
         /// The format version that added this variant.
         since: Since<20>,
@@ -458,16 +458,16 @@ pub enum CancelCause {
     Requested,
     /// A newer occurrence takes its place.
     Superseded,
-    /// Its task was deleted.
+    /// The execution's task was deleted.
     TaskDeleted,
     /// The execution timeout expired; the execution ends as timed out.
     OutOfTime,
-    /// Its next attempt was due while its task's owner was disabled.
+    /// The execution's next attempt was due while its task's owner was disabled.
     OwnerDisabled {
         /// The format version that added this variant.
         since: Since<15>,
     },
-    /// Its monitor was paused, removed, migrated or restored, and no longer waits for the ping that would end it.
+    /// The execution's monitor was paused, removed, migrated or restored, and no longer waits for the ping that would end it.
     MonitorReset {
         /// The format version that added this variant.
         since: Since<17>,
@@ -482,7 +482,7 @@ pub enum CancelCause {
         /// The format version that added this variant.
         since: Since<19>,
     },
-    /// Its host became unavailable while it was queued, and it does not wait.
+    /// The execution's host became unavailable while it was queued, and it does not wait.
     HostUnavailable {
         /// The format version that added this variant.
         since: Since<20>,

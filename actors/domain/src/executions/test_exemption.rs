@@ -150,7 +150,7 @@ impl Exemptions {
         self.0.as_deref().map_or(&[], Vec::as_slice)
     }
 
-    /// That of a target, even if it has expired.
+    /// The exemption of a target, even if it has expired.
     #[must_use]
     pub fn get(&self, target: &Target) -> Option<&Exemption> {
         self.all().iter().find(|it| it.target == *target)
@@ -195,7 +195,7 @@ impl Exemptions {
         Self((!all.is_empty()).then(|| Arc::new(all)))
     }
 
-    /// Their share of the tenant's memory account.
+    /// The share of these exemptions in the tenant's memory account.
     pub(crate) fn memory_bytes(&self) -> usize {
         const ENTRY_BYTES: usize = 160;
         self.all().len() * ENTRY_BYTES + text_bytes(self.all())

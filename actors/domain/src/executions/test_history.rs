@@ -63,13 +63,13 @@ pub struct TestRecordPart {
     pub covers: u64,
     /// The number of parts that the history had before this one.
     pub position: u64,
-    /// Its position in the record, from 0.
+    /// The part's position in the record, from 0.
     pub part: u32,
     /// Whether it ends the record. A record without an end counts for nothing.
     pub is_last: bool,
     /// Whether the record has every case, and not only the changes since the record before.
     pub is_base: bool,
-    /// Its content.
+    /// The part's content.
     pub content: Option<Sealed>,
 }
 

@@ -31,7 +31,7 @@ impl Execution {
         self.fired_at = at;
     }
 
-    /// Its pending timers and their deadlines.
+    /// The execution's pending timers and their deadlines.
     pub fn waits(&self) -> impl Iterator<Item = (Timestamp, Wait)> {
         let attempts = self.attempts;
         let (retry, queued) = match self.stage {

@@ -61,7 +61,7 @@ pub struct Borrowed {
 pub struct LentStart {
     /// The attempt.
     pub id: AttemptId,
-    /// Its order.
+    /// The start's order.
     pub order: EncodedOrder,
 }
 

@@ -39,7 +39,7 @@ pub struct Loan {
     pub revision: u64,
     /// The rules of the lent definition.
     pub rules: Arc<SchedulingRules>,
-    /// Its end.
+    /// The loan's end.
     pub until: Timestamp,
     /// The first occurrence after its end.
     pub following: Option<Timestamp>,
@@ -55,7 +55,7 @@ pub struct Loan {
 /// An occurrence in a loan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LentOccurrence {
-    /// Its instant.
+    /// The occurrence's instant.
     pub at: Timestamp,
     /// The fencing token of its attempt: that of the record that lent it.
     pub token: u64,
@@ -156,9 +156,9 @@ pub struct LoanPlan {
     pub revision: u64,
     /// The start of the planned period.
     pub from: Timestamp,
-    /// Its end.
+    /// The loan's end.
     pub until: Timestamp,
-    /// Its instants that no calendar forbids, in order.
+    /// The loan's instants that no calendar forbids, in order.
     pub instants: Vec<Timestamp>,
     /// The first such instant after it.
     pub following: Option<Timestamp>,
@@ -195,7 +195,7 @@ pub enum LoanFact {
         host: Arc<str>,
         /// The added occurrences, in order.
         instants: Vec<Timestamp>,
-        /// Its end now.
+        /// The loan's end now.
         until: Timestamp,
         /// The first occurrence after that.
         following: Option<Timestamp>,

@@ -44,7 +44,7 @@ pub enum AgentRequest {
     Label {
         /// The agent.
         name: Arc<str>,
-        /// Its labels.
+        /// The agent's labels.
         labels: Arc<Labels>,
     },
     /// Drains or undrains an agent.
@@ -70,7 +70,7 @@ pub enum AgentRequest {
     PutNode {
         /// The node.
         node: NodeId,
-        /// Its labels.
+        /// The node's labels.
         labels: Arc<Labels>,
         /// What it reports about itself.
         report: AgentReport,
@@ -86,7 +86,7 @@ pub enum AgentRequest {
     UpdateAttempts(Vec<AttemptUpdate>),
     /// The leader's findings about attempts, each with its fencing token.
     SetContact {
-        /// Those that have been out of contact for their `lost_after` and the margin.
+        /// The attempts that have been out of contact for their `lost_after` and the margin.
         silent: Vec<(ExecutionId, u64)>,
         /// Unreachable ones whose agent is in contact again.
         reached: Vec<(ExecutionId, u64)>,
@@ -148,7 +148,7 @@ pub enum AgentEvent {
         token: Option<Arc<str>>,
         /// The digest of its key; `None` for a node.
         key: Option<Hash>,
-        /// Its labels.
+        /// The agent's labels.
         labels: Arc<Labels>,
         /// What it reports about itself.
         report: AgentReport,
@@ -164,7 +164,7 @@ pub enum AgentEvent {
     Labelled {
         /// The agent.
         name: Arc<str>,
-        /// Its labels.
+        /// The agent's labels.
         labels: Arc<Labels>,
     },
     /// An agent was drained or undrained.

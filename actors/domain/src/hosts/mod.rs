@@ -66,7 +66,7 @@ pub fn agent_id(tenant: TenantId, name: &Arc<str>) -> AgentId {
 pub struct Agent {
     /// The digest of its key; `None` for a node, and once it is revoked.
     pub key: Option<Hash>,
-    /// Its labels. They come from its join token or an administrator, never from the agent.
+    /// The agent's labels. They come from its join token or an administrator, never from the agent.
     pub labels: Arc<Labels>,
     /// What it reports about itself.
     pub report: AgentReport,
@@ -80,7 +80,7 @@ pub struct Agent {
     pub is_drained: bool,
     /// Whether it was revoked. It is forgotten once it holds no attempt.
     pub is_revoked: bool,
-    /// Its attempts.
+    /// The agent's attempts.
     pub held: BTreeMap<ExecutionId, HeldAttempt>,
     /// The execution that ended on it last. A node has none, because it serves every tenant.
     #[serde(with = "Since::<23>")]
@@ -90,11 +90,11 @@ pub struct Agent {
 /// An execution that has ended on an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentResult {
-    /// Its task.
+    /// The execution's task.
     pub task: TaskId,
     /// The execution.
     pub execution: ExecutionId,
-    /// Its final status.
+    /// The execution's final status.
     pub status: Status,
     /// When it ended.
     pub at: Timestamp,

@@ -103,7 +103,7 @@ pub struct SyncResponse {
     /// Present if the request named its instance.
     #[serde(with = "Since::<23>")]
     pub admission: Option<Admission>,
-    /// Those of the request's workspaces whose runs have ended, each with whether it succeeded.
+    /// The workspaces of the request whose runs have ended, each with whether it succeeded.
     #[serde(with = "Since::<24>")]
     pub ended_runs: Vec<(ExecutionId, bool)>,
 }
@@ -111,7 +111,7 @@ pub struct SyncResponse {
 /// The part of a response that concerns an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admission {
-    /// Its standing.
+    /// The instance's standing.
     pub standing: Standing,
     /// The probe that it must repeat.
     pub probe: u64,
@@ -119,7 +119,7 @@ pub struct Admission {
     pub now: Option<Timestamp>,
     /// The attempts that are accepted. They get no order, so one that the instance does not know is lost.
     pub accepted: Vec<AttemptId>,
-    /// Those of them that it must kill for their timeout.
+    /// The accepted attempts that the instance must kill for their timeout.
     pub overdue: Vec<AttemptId>,
 }
 
@@ -203,13 +203,13 @@ pub struct LoanAssignment {
     pub task: TaskId,
     /// The loan's identifier.
     pub loan: u64,
-    /// Its end.
+    /// The loan's end.
     pub until: Timestamp,
     /// The first occurrence without an outcome. All earlier outcomes are acknowledged.
     pub first_pending: Option<Timestamp>,
     /// When it was recalled. The agent starts no later occurrence.
     pub recalled_at: Option<Timestamp>,
-    /// Its terms, if the request had none or earlier ones, and the response has room for them.
+    /// The loan's terms, if the request had none or earlier ones, and the response has room for them.
     pub terms: Option<LoanTerms>,
 }
 
@@ -243,7 +243,7 @@ pub struct Assignment {
     pub is_cancelled: bool,
     /// Whether the agent started it under a loan. It gets no order, so it is lost if it is not in the journal.
     pub is_lent: bool,
-    /// Its task, if that has `offline` and its attempts must not overlap. Only the host can ensure that.
+    /// The execution's task, if that has `offline` and its attempts must not overlap. Only the host can ensure that.
     pub exclusive_task: Option<TaskId>,
     /// What this node has stored; the next upload continues there. A node that has nothing gets everything again.
     pub stored: Position,

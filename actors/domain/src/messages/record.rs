@@ -79,7 +79,7 @@ impl fmt::Debug for Hash {
 pub struct ChainHead {
     /// The sequence of the last record; 0 before the first.
     pub sequence: u64,
-    /// Its hash; zeros before the first.
+    /// The last record's hash; zeros before the first.
     pub hash: Hash,
 }
 
@@ -88,11 +88,11 @@ pub struct ChainHead {
 pub struct RecordHeader {
     /// The tenant whose hash chain it is in.
     pub tenant: TenantId,
-    /// Its position in the hash chain, from 1.
+    /// The record's position in the hash chain, from 1.
     pub sequence: u64,
     /// The index of the log entry that led to it.
     pub log_index: u64,
-    /// Its position among the records of that entry, over all tenants.
+    /// The record's position among the records of that entry, over all tenants.
     pub ordinal: u32,
     /// When the leader stamped the command.
     pub at: Timestamp,
@@ -105,7 +105,7 @@ pub struct RecordHeader {
     pub correlation_id: Arc<str>,
     /// The command, where a client's command led to it.
     pub command: Option<CommandId>,
-    /// Its position in its task's stream, from 1, and the sequence of the one before it there.
+    /// The record's position in its task's stream, from 1, and the sequence of the one before it there.
     pub stream: Option<StreamLink>,
     /// How often logged time had gone back by then, this record included.
     #[serde(with = "Since::<10>")]
@@ -123,7 +123,7 @@ pub struct RecordOrigin {
     pub tenant: TenantId,
     /// The index of the log entry there.
     pub log_index: u64,
-    /// Its position among the records of that entry.
+    /// The record's position among the records of that entry.
     pub ordinal: u32,
     /// Whether this cluster's copy of the hash chain begins with it. The source had pruned any earlier records.
     pub is_first: bool,
@@ -183,7 +183,7 @@ pub struct Record {
     pub body: Arc<[u8]>,
     /// The hash of the record before it in the chain.
     pub previous_hash: Hash,
-    /// Its own hash.
+    /// The record's own hash.
     pub hash: Hash,
 }
 

@@ -47,7 +47,7 @@ pub enum Accepted {
     Task {
         /// The task.
         task: TaskId,
-        /// Its version.
+        /// The task's version.
         version: u32,
     },
     /// One result per new task.
@@ -56,7 +56,7 @@ pub enum Accepted {
     Execution {
         /// The execution.
         execution: ExecutionId,
-        /// Its status.
+        /// The execution's status.
         status: Status,
     },
     /// Occurrences were settled.
@@ -77,14 +77,14 @@ pub enum Accepted {
     },
     /// The new version of a calendar.
     Calendar {
-        /// Its version.
+        /// The calendar's version.
         version: u32,
     },
     /// The executions leased to an external worker, each with its fencing token.
     Leased(Vec<(ExecutionId, u64)>),
     /// The new version of a pool or limit.
     Gate {
-        /// Its version.
+        /// The limit's version.
         version: u32,
     },
     /// An event is in the log.
@@ -107,14 +107,14 @@ pub enum Accepted {
     Chosen(ExecutionSelection),
     /// The new version of a secret.
     Secret {
-        /// Its version.
+        /// The secret's version.
         version: u32,
         /// The format version that added this variant.
         since: Since<11>,
     },
     /// The new version of a notification.
     Notification {
-        /// Its version.
+        /// The notification's version.
         version: u32,
         /// The format version that added this variant.
         since: Since<11>,
@@ -165,13 +165,13 @@ pub enum Rejection {
     /// An occurrence under the present definition is due and must be settled first.
     #[error("the occurrence of {due} is due and must be settled first")]
     Overdue {
-        /// That occurrence.
+        /// The occurrence that is due.
         due: Timestamp,
     },
     /// The execution's status does not allow it.
     #[error("the execution is {}", status.name())]
     WrongStatus {
-        /// Its status.
+        /// The execution's status.
         status: Status,
     },
     /// The command is older than the deduplication window.
@@ -222,13 +222,13 @@ pub enum Rejection {
     /// The occurrence has run, was skipped, or is due already.
     #[error("the occurrence of {at} has passed")]
     OccurrencePassed {
-        /// Its instant.
+        /// The occurrence's instant.
         at: Timestamp,
     },
     /// The occurrence has no override.
     #[error("the occurrence of {at} is neither skipped nor moved")]
     OccurrenceUnchanged {
-        /// Its instant.
+        /// The occurrence's instant.
         at: Timestamp,
     },
     /// An occurrence cannot be moved into the past.
@@ -312,7 +312,7 @@ pub enum Rejection {
     /// A later execution superseded it in its run.
     #[error("it was superseded in its run by execution {execution}")]
     Superseded {
-        /// That execution.
+        /// The later execution.
         execution: ExecutionId,
     },
     /// It cannot be scheduled.
@@ -395,7 +395,7 @@ pub enum Rejection {
     /// There is no such tenant.
     #[error("there is no tenant `{tenant}`")]
     NoSuchTenant {
-        /// Its name.
+        /// The tenant's name.
         tenant: Arc<str>,
         /// The format version that added this variant.
         since: Since<13>,

@@ -20,7 +20,7 @@ use crate::encoding::codec::Since;
 pub enum AlertRequest {
     /// Creates or replaces a rule.
     Put {
-        /// Its name.
+        /// The rule's name.
         name: Arc<str>,
         /// The rule as JSON text.
         rule: Arc<str>,
@@ -29,7 +29,7 @@ pub enum AlertRequest {
     },
     /// Deletes a rule.
     Delete {
-        /// Its name.
+        /// The rule's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<13>,
@@ -75,9 +75,9 @@ pub struct AlertFinding {
 pub enum AlertEvent {
     /// An alert rule was created or replaced.
     Put {
-        /// Its name.
+        /// The rule's name.
         name: Arc<str>,
-        /// Its version now, from 1.
+        /// The rule's version now, from 1.
         version: u32,
         /// The rule as JSON text.
         rule: Arc<str>,
@@ -86,7 +86,7 @@ pub enum AlertEvent {
     },
     /// An alert rule was deleted.
     Deleted {
-        /// Its name.
+        /// The rule's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<13>,

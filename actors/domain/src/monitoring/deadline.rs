@@ -92,19 +92,19 @@ impl DeadlineRule {
 /// How far a watched occurrence has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress {
-    /// Its execution waits for a worker or for its turn.
+    /// The occurrence's execution waits for a worker or for its turn.
     Queued,
     /// An attempt is running.
     Running {
         /// When the attempt was granted.
         since: Timestamp,
     },
-    /// Its execution waits for the next attempt.
+    /// The occurrence's execution waits for the next attempt.
     Retrying {
         /// When that attempt is due.
         until: Timestamp,
     },
-    /// Its execution was skipped, or ended without success.
+    /// The occurrence's execution was skipped, or ended without success.
     Ended(Status),
     /// It was missed, and has no execution.
     Missed,
@@ -147,11 +147,11 @@ impl Progress {
 /// An occurrence that has neither succeeded nor reached its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watch {
-    /// Its scheduled time.
+    /// The occurrence's scheduled time.
     pub scheduled_at: Timestamp,
     /// Whether that time comes from the schedule rather than from the leader's clock.
     pub is_from_schedule: bool,
-    /// Its deadline; `None` until the leader has computed it.
+    /// The occurrence's deadline; `None` until the leader has computed it.
     pub due: Option<Timestamp>,
     /// How far it has come.
     pub progress: Progress,
@@ -232,9 +232,9 @@ pub enum DeadlineEvent {
         task: TaskId,
         /// The execution that the occurrence has, or would have had.
         execution: ExecutionId,
-        /// Its scheduled time.
+        /// The occurrence's scheduled time.
         scheduled_at: Timestamp,
-        /// Its deadline.
+        /// The occurrence's deadline.
         due: Timestamp,
         /// The format version that added this variant.
         since: Since<17>,
@@ -245,9 +245,9 @@ pub enum DeadlineEvent {
         task: TaskId,
         /// The execution that the occurrence has, or would have had.
         execution: ExecutionId,
-        /// Its scheduled time.
+        /// The occurrence's scheduled time.
         scheduled_at: Timestamp,
-        /// Its deadline.
+        /// The occurrence's deadline.
         due: Timestamp,
         /// How far it has come.
         progress: Progress,

@@ -21,7 +21,7 @@ use crate::tasks::sealed::Sealed;
 pub enum NotificationRequest {
     /// Creates or replaces a notification.
     Put {
-        /// Its name.
+        /// The notification's name.
         name: Arc<str>,
         /// The event filter as JSON text.
         rule: Sealed,
@@ -32,7 +32,7 @@ pub enum NotificationRequest {
     },
     /// Deletes a notification.
     Delete {
-        /// Its name.
+        /// The notification's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<11>,
@@ -126,9 +126,9 @@ pub enum NotificationRequest {
 pub enum NotificationEvent {
     /// A notification was created or replaced.
     Put {
-        /// Its name.
+        /// The notification's name.
         name: Arc<str>,
-        /// Its version now, from 1.
+        /// The notification's version now, from 1.
         version: u32,
         /// The event filter as JSON text.
         rule: Sealed,
@@ -139,7 +139,7 @@ pub enum NotificationEvent {
     },
     /// A notification was deleted.
     Deleted {
-        /// Its name.
+        /// The notification's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<11>,

@@ -9,7 +9,7 @@ use crate::state::footprint::footprint;
 /// The circuit breaker of one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Breaker {
-    /// Its state.
+    /// The breaker's state.
     pub state: BreakerState,
     /// Attempts that failed since the last one that succeeded.
     pub failures: u32,
@@ -37,7 +37,7 @@ pub enum BreakerState {
     },
     /// One probe attempt at a time is allowed.
     HalfOpen {
-        /// That attempt's execution.
+        /// The execution of the probe attempt.
         probe: Option<ExecutionId>,
     },
 }

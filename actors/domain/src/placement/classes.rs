@@ -73,7 +73,7 @@ impl QueueClass {
         self.heads.first().map(|(turn, _)| *turn)
     }
 
-    /// Its first admitted execution.
+    /// The class's first admitted execution.
     pub(super) fn first(&self) -> Option<ExecutionId> {
         let (turn, sub_queue) = self.heads.first()?;
         self.sub_queues.get(sub_queue)?.turns.get(turn).copied()

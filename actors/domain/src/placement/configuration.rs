@@ -16,7 +16,7 @@ pub type Settings = BTreeMap<Arc<str>, Arc<str>>;
 pub struct NodeSettings {
     /// The node.
     pub node: NodeId,
-    /// Its settings.
+    /// The node's settings.
     pub settings: Settings,
     /// The format version that added this request.
     pub since: Since<12>,
@@ -25,7 +25,7 @@ pub struct NodeSettings {
 /// A setting whose value changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingChange {
-    /// Its name.
+    /// The setting's name.
     pub key: Arc<str>,
     /// The old value; `None` if it was not set.
     pub from: Option<Arc<str>>,

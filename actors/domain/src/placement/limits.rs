@@ -43,7 +43,7 @@ footprint! {
 pub struct LimitState {
     /// The capacity.
     pub capacity: u32,
-    /// Its version, from 1.
+    /// The limit's version, from 1.
     pub version: u32,
     /// When it last changed.
     pub updated_at: Timestamp,
@@ -105,7 +105,7 @@ impl LimitState {
         self.members.as_deref().map_or(&[], Vec::as_slice)
     }
 
-    /// Its rate, if it has one.
+    /// The limit's rate, if it has one.
     #[must_use]
     pub fn rate(&self) -> Option<Rate> {
         self.window.as_ref().map(|window| window.rate)
@@ -117,7 +117,7 @@ impl LimitState {
         self.window.as_ref().map_or(0, |window| window.started(now))
     }
 
-    /// Its rate, if that admits fewer attempts than its capacity does.
+    /// The limit's rate, if that admits fewer attempts than its capacity does.
     pub(super) fn binding_rate(&self) -> Option<Rate> {
         let free = u64::from(self.capacity).saturating_sub(self.held);
         self.rate().filter(|_| free > 0 && !self.has(free))

@@ -35,7 +35,7 @@ pub struct Line {
 pub struct WaitNote {
     /// The line.
     pub line: Line,
-    /// Its first execution.
+    /// The first execution that waits.
     pub first: ExecutionId,
     /// The reason.
     pub reason: WaitsFor,

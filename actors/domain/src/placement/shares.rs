@@ -17,7 +17,7 @@ pub const OVERTAKES_MAX: u32 = 100;
 /// A tenant's rank at one priority; the lowest goes first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Share {
-    /// Its running executions.
+    /// The tenant's running executions at this level.
     pub(super) running: u32,
     /// When it was last served or joined, as a counter value that is unique among tenants.
     pub(super) since: u64,

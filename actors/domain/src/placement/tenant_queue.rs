@@ -37,7 +37,7 @@ pub(super) struct TenantQueue {
     pub(super) limits: Counted<ConcurrencyLimit, LimitState>,
     pub(super) breakers: Counted<Arc<str>, Breaker>,
     pub(super) paused: Counted<Arc<str>, ()>,
-    /// Its per-minute rate limit, if any.
+    /// The tenant's per-minute rate limit, if any.
     pub(super) rate_limit: Option<StartRateLimit>,
     pub(super) rates: Rates,
     pub(super) keys: Keys,
@@ -324,7 +324,7 @@ impl TenantQueue {
         self.changed.extend(self.lane_shares.keys().cloned());
     }
 
-    /// Its lanes at a level, with its fair share in each.
+    /// The tenant's lanes at a level, with its fair share in each.
     pub(super) fn lane_shares_at(&mut self, level: u8) -> impl Iterator<Item = (&Requirement, &mut Share)> {
         let lane_shares = self.lane_shares.range_mut((level, Requirement::Builtin)..);
         lane_shares.take_while(move |((other, _), _)| *other == level).map(|((_, lane), share)| (lane, share))
@@ -448,7 +448,7 @@ impl TenantQueue {
         self.classes.range(from..).take_while(|(key, _)| key.level == lane.0 && key.requirement == lane.1)
     }
 
-    /// Its fair share at a level.
+    /// The tenant's fair share at a level.
     pub(super) fn share(&self, level: u8) -> Share {
         self.shares[usize::from(level)]
     }

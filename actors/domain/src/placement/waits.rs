@@ -18,7 +18,7 @@ pub enum WaitsFor {
     Predecessor,
     /// The time of its next attempt.
     Retry(Timestamp),
-    /// Its queue to be resumed.
+    /// The execution's queue to be resumed.
     PausedQueue(Arc<str>),
     /// A capable worker; there is none.
     Worker,
@@ -26,13 +26,13 @@ pub enum WaitsFor {
     Minute(Timestamp),
     /// A free place under its task's concurrency limit.
     Task(u32),
-    /// Its target's breaker to close.
+    /// The execution's target's breaker to close.
     Breaker(Arc<str>),
     /// More than the total capacity of a pool or limit.
     Impossible(ConcurrencyLimit, u32),
     /// A share of a pool, or a place under a limit.
     Gate(ConcurrencyLimit),
-    /// Its turn, and a free slot.
+    /// The execution's turn, and a free slot.
     Turn,
     /// A person's approval.
     Approval,

@@ -15,7 +15,7 @@ use crate::tasks::script::may_be_program;
 pub struct Worker {
     /// Maximum concurrent attempts.
     pub slots: u32,
-    /// Its capabilities.
+    /// The worker's capabilities.
     pub offers: WorkerCapabilities,
     /// Whether it accepts new work.
     pub condition: Condition,

@@ -43,9 +43,9 @@ pub enum RunKind {
 /// The dates for which a run works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunDates {
-    /// Its business date.
+    /// The run's business date.
     pub business: Day,
-    /// That date before business days moved the occurrence. Months follow it.
+    /// The business date before business days moved the occurrence. Months follow it.
     pub unmoved: Day,
 }
 
@@ -58,9 +58,9 @@ impl From<Day> for RunDates {
 /// The run after which an `after` in a list of triggers has started another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Predecessor {
-    /// Its scheduled time.
+    /// The predecessor's scheduled time.
     pub scheduled_at: Timestamp,
-    /// That time before a manual move.
+    /// The scheduled time before a manual move.
     pub unmoved_at: Timestamp,
     /// Whether it was started for a date.
     pub is_backfill: bool,
@@ -141,7 +141,7 @@ impl Execution {
         matches!(self.occurrence, Occurrence::Backfill { .. }) && self.role().is_regular()
     }
 
-    /// Its role. A step has that of its run, and not of its own.
+    /// The execution's role. A step has that of its run, and not of its own.
     #[must_use]
     pub fn role(&self) -> RunRole {
         RunRole::of(self.binding.as_deref())
@@ -193,15 +193,15 @@ pub fn overrides(parameters: &BTreeMap<String, Parameter>, regular: &Values, giv
 /// Why an occurrence needs no further run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Closure {
-    /// Its work was done, by this execution if that is known.
+    /// The occurrence's work was done, by this execution if that is known.
     Done(Option<ExecutionId>),
     /// An operator has closed it.
     Resolved(Resolution),
     /// This execution is doing its work, or else it waits in a backfill.
     UnderWay(Option<ExecutionId>),
-    /// Its schedule or its predecessors will still start it.
+    /// The occurrence's schedule or its predecessors will still start it.
     Coming,
-    /// Its date has too many occurrences to list them, and its executions are no longer kept.
+    /// The occurrence's date has too many occurrences to list them, and its executions are no longer kept.
     Unknown,
 }
 

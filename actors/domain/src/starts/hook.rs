@@ -66,7 +66,7 @@ pub struct Hook {
 pub struct HookCredentials {
     /// The digest of the key in its URL, by which a delivery finds it.
     pub key_digest: Hash,
-    /// That key and the sender's secret, encrypted with the master key.
+    /// The key in the hook's URL and the sender's secret, encrypted with the master key.
     pub encrypted: Sealed,
 }
 
@@ -93,18 +93,18 @@ pub struct Receipt {
 pub enum HookRequest {
     /// Creates or replaces a hook.
     Put {
-        /// Its name.
+        /// The hook's name.
         name: Arc<str>,
-        /// Its definition.
+        /// The hook's definition.
         hook: Hook,
-        /// Its credentials.
+        /// The hook's credentials.
         credentials: HookCredentials,
         /// The version and key digest from which credentials were carried over; `None` for a new hook.
         replaces: Option<(u32, Hash)>,
     },
     /// Deletes a hook.
     Delete {
-        /// Its name.
+        /// The hook's name.
         name: Arc<str>,
     },
     /// Publishes the event of an authenticated delivery.
@@ -125,23 +125,23 @@ pub enum HookRequest {
 pub enum HookEvent {
     /// A hook was created or changed, or got a new URL.
     Put {
-        /// Its name.
+        /// The hook's name.
         name: Arc<str>,
-        /// Its definition.
+        /// The hook's definition.
         hook: Hook,
-        /// Its credentials.
+        /// The hook's credentials.
         credentials: HookCredentials,
         /// Whether it got a new URL.
         has_new_url: bool,
     },
     /// A hook was deleted.
     Deleted {
-        /// Its name.
+        /// The hook's name.
         name: Arc<str>,
     },
     /// A hook published an event for a delivery.
     Delivered {
-        /// Its name.
+        /// The hook's name.
         name: Arc<str>,
         /// The published event.
         event: CommandId,
@@ -173,7 +173,7 @@ pub enum HookRejection {
     /// The hook has already published an event for this delivery id.
     #[error("this delivery was already published as event {event}")]
     Duplicate {
-        /// That event.
+        /// The event that was published before.
         event: CommandId,
     },
 }

@@ -29,12 +29,12 @@ pub struct NewJob {
     pub priority: Option<u8>,
     /// Of its task's `hosts`, it uses only those with these names.
     pub hosts: Option<Arc<BTreeSet<Arc<str>>>>,
-    /// Its headers as a JSON object.
+    /// The job's headers as a JSON object.
     pub headers: Option<Sealed>,
     /// The past time for which it works, as an instant of a backfill does.
     #[serde(with = "Since::<25>")]
     pub scheduled_at: Option<Timestamp>,
-    /// Its role, as far as the proposer knows it. The state judges the values of a job without `scheduled_at`.
+    /// The job's role, as far as the proposer knows it. The state judges the values of a job without `scheduled_at`.
     #[serde(with = "Since::<26>")]
     pub role: RunRole,
     /// The log index at which the proposer has found no closure for the occurrence at `scheduled_at`.
@@ -82,7 +82,7 @@ impl CalendarState {
 /// Why work that has not begun does not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hold {
-    /// Its task is paused with a hold.
+    /// The execution's task is paused with a hold.
     Paused,
     /// This enforced calendar forbids it, at least until this time.
     Calendar(Arc<str>, Timestamp),
@@ -121,9 +121,9 @@ pub enum StartRequest {
     Hold(TaskId, PauseTerms),
     /// Sets the state of an enforced calendar.
     PlanCalendar {
-        /// Its tenant.
+        /// The calendar's tenant.
         tenant: TenantId,
-        /// Its name.
+        /// The calendar's name.
         name: Arc<str>,
         /// The version from which the state was computed.
         version: u32,
@@ -260,7 +260,7 @@ impl StartEvent {
         }
     }
 
-    /// Its task, and its execution.
+    /// The event's task and execution.
     pub(crate) fn subject(&self) -> Option<(TaskId, Option<ExecutionId>)> {
         match *self {
             Self::Calendar(..) | Self::HoldsApplied(_) => None,

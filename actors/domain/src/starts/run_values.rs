@@ -165,7 +165,7 @@ pub struct RunValues {
 }
 
 impl RunValues {
-    /// Those of an open execution; `None` if its action can use none of them.
+    /// The values of an open execution; `None` if its action can use none of them.
     #[must_use]
     pub fn of(replica: &ClusterState, open: &Execution, site: &str) -> Option<Self> {
         let run = replica.step_of(open).map_or(open, |(whole, ..)| whole);

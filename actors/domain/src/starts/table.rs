@@ -13,7 +13,7 @@ macro_rules! listed {
             /// Every variant.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// Its name in the manual.
+            /// The name in the manual.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {

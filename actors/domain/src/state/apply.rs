@@ -126,7 +126,7 @@ pub(crate) struct ApplyContext<'a> {
     earlier_records: usize,
     /// The units of [work](super::budget) of this command so far.
     pub(crate) work: Cell<usize>,
-    /// Those units when its last start was recorded.
+    /// The units of work of this command when its last start was recorded.
     work_of_earlier_starts: usize,
     /// The stream that a task continues while it is being restored.
     pub(crate) resumed_stream: Option<Stream>,

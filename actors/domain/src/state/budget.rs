@@ -38,7 +38,7 @@ const ROTATION: u64 = 1_000_003;
 pub(crate) enum Work {
     /// Fires, timers, manual starts and retries of [large](ClusterState::meters_starts_of) tasks.
     Starts,
-    /// Those of all other tasks.
+    /// Fires, timers, manual starts and retries of tasks that are not large.
     SmallStarts,
     /// Retries of whole chains.
     ChainRetries,
@@ -65,7 +65,7 @@ pub(crate) enum Work {
 }
 
 impl Work {
-    /// Its units in one entry. Ordinary jobs get more, so that full batches of them fit.
+    /// The units of this kind of work in one entry. Ordinary jobs get more, so that full batches of them fit.
     const fn limit(self) -> usize {
         match self {
             Self::SmallStarts => 4 * WORK_PER_ENTRY_MAX,

@@ -368,7 +368,7 @@ pub struct CommandTimes {
 /// The result of the duplicate check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Recalled {
-    /// Its first response.
+    /// The command's first response.
     First(CommandResponse),
     /// It must not be applied.
     Refused(Rejection),

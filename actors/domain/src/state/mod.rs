@@ -168,7 +168,7 @@ pub struct ClusterState {
 /// A tenant and the head of its hash chain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tenant {
-    /// Its name.
+    /// The tenant's name.
     pub name: Arc<str>,
     /// The head of its hash chain.
     pub head: ChainHead,

@@ -107,18 +107,18 @@ pub enum Completion {
 pub struct ProcessAction {
     /// The absolute path of the program. The interpreter of a script may be a name, which its host looks up.
     pub program: String,
-    /// Its arguments.
+    /// The program's arguments.
     pub args: Vec<String>,
     /// Variables set beside the scheduler's own; nothing is inherited.
     pub env: BTreeMap<String, String>,
     /// Text written to its standard input.
     pub stdin: Option<String>,
-    /// Its resource limits.
+    /// The program's resource limits.
     pub limits: ProcessLimits,
     /// The user to run as, from those that the node allows for the tenant. Defaults to the first of them.
     #[serde(with = "Since::<10>")]
     pub user: Option<String>,
-    /// Its working directory: an absolute path, or one that begins with `~` for its `HOME`, or one
+    /// The program's working directory: an absolute path, or one that begins with `~` for its `HOME`, or one
     /// in its workspace. If absent, the workspace or a temporary one.
     #[serde(with = "Since::<18>")]
     pub directory: Option<String>,
@@ -132,7 +132,7 @@ pub struct ProcessAction {
     /// The time between SIGTERM and SIGKILL, if not the default.
     #[serde(with = "Since::<23>")]
     pub kill_grace: Option<Span>,
-    /// Its script, its workspace and the rest of its setup.
+    /// The program's script, its workspace and the rest of its setup.
     #[serde(with = "Since::<24>")]
     pub setup: SparseBox<ProgramSetup>,
 }
@@ -282,7 +282,7 @@ impl Action {
 }
 
 impl ProcessAction {
-    /// Its `directory`, if that is relative to its workspace.
+    /// The program's `directory`, if that is relative to its workspace.
     #[must_use]
     pub fn subdirectory(&self) -> Option<&str> {
         self.directory.as_deref().filter(|path| !path.starts_with(['/', '~']))
@@ -341,7 +341,7 @@ pub struct ContainerAction {
     pub env: BTreeMap<String, String>,
     /// Paths of the host that it sees.
     pub mounts: Vec<Mount>,
-    /// Its resource limits.
+    /// The container's resource limits.
     pub limits: ProcessLimits,
     /// When the image is downloaded.
     pub pull: Pull,
@@ -357,7 +357,7 @@ pub struct ContainerAction {
     /// How it runs as a Kubernetes Job. With this, no other host runs it.
     #[serde(with = "Since::<23>")]
     pub kubernetes: Option<Box<KubernetesJob>>,
-    /// Its script, its workspace and the rest of its setup.
+    /// The container's script, its workspace and the rest of its setup.
     #[serde(with = "Since::<24>")]
     pub setup: SparseBox<ProgramSetup>,
 }
@@ -384,7 +384,7 @@ impl ContainerAction {
 /// The settings of a container that runs as a Kubernetes Job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KubernetesJob {
-    /// Its namespace; the agent's first if `None`.
+    /// The Job's namespace; the agent's first if `None`.
     pub namespace: Option<String>,
     /// The container's requests and limits, as JSON text.
     pub resources: Option<String>,

@@ -93,12 +93,12 @@ impl Saved {
 /// A task at one time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedTask {
-    /// Its definition.
+    /// The task's definition.
     #[serde(serialize_with = "Sealed::serialize_definition")]
     pub definition: Sealed,
     /// Whether it was paused.
     pub is_paused: bool,
-    /// Its pending timers, which end with it.
+    /// The task's pending timers, which end with it.
     pub timers: u64,
     /// What continues if it is restored.
     pub lineage: Lineage,
@@ -110,7 +110,7 @@ pub struct SavedTask {
 /// What a restored task takes over from the deleted one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
-    /// Its owner.
+    /// The task's owner.
     pub owner: Arc<str>,
     /// When it was first created, which anchors an interval.
     pub created_at: Timestamp,
@@ -132,7 +132,7 @@ pub struct Lineage {
     /// Whether its pause is a hold.
     #[serde(with = "Since::<24>")]
     pub is_held: bool,
-    /// Its skipped and moved occurrences. Older formats do not record them.
+    /// The task's skipped and moved occurrences. Older formats do not record them.
     #[serde(with = "Since::<24>")]
     pub overrides: Option<BTreeMap<Timestamp, Override>>,
     /// Who last changed when it calls what, unless that was its creator.
@@ -141,7 +141,7 @@ pub struct Lineage {
     /// The values that its parameters take from earlier results.
     #[serde(with = "Since::<24>")]
     pub watermarks: Option<Sealed>,
-    /// Its quarantined test cases and excluded runs.
+    /// The task's quarantined test cases and excluded runs.
     #[serde(with = "Since::<24>")]
     pub exemptions: Exemptions,
 }
@@ -247,7 +247,7 @@ impl Subject {
         }
     }
 
-    /// Its kind in the API, such as `pool`.
+    /// The subject's kind in the API, such as `pool`.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -265,7 +265,7 @@ impl Subject {
         }
     }
 
-    /// Its name within its kind. That of a task is its id, and that of a limit is `label/NAME`, `queue/NAME` or `tenant`.
+    /// The subject's name within its kind. That of a task is its id, and that of a limit is `label/NAME`, `queue/NAME` or `tenant`.
     #[must_use]
     pub fn key(&self) -> String {
         match self {

@@ -19,13 +19,13 @@ pub const SCRIPT_TARGET_DIGITS: usize = 12;
 pub struct Claims {
     /// Shares of named pools, by name.
     pub resources: BTreeMap<Arc<str>, u32>,
-    /// Its labels, each as `name=value`: there may be limits on them.
+    /// The task's labels, each as `name=value`: there may be limits on them.
     pub labels: Vec<Arc<str>>,
     /// How many executions of the task may run at once.
     pub max_concurrent: Option<u32>,
-    /// Its target and circuit breaker.
+    /// The task's target and circuit breaker.
     pub guard: Option<Guard>,
-    /// Its limits for each value of a parameter.
+    /// The task's limits for each value of a parameter.
     #[serde(with = "Since::<21>")]
     pub per_key: Option<Arc<PerKey>>,
 }

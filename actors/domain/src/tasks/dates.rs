@@ -31,7 +31,7 @@ impl Definition {
         self.business_calendars().next().is_some()
     }
 
-    /// Its `calendars`, and then the others that it needs.
+    /// The task's `calendars`, and then the others that it needs.
     #[must_use]
     pub fn calendar_names(&self) -> Vec<&str> {
         let mut names = Vec::from_iter(self.calendars.iter().map(String::as_str));
@@ -118,7 +118,7 @@ impl Sealed {
 }
 
 impl Task {
-    /// Its predecessors, and whether it joins them by date.
+    /// The task's predecessors, and whether it joins them by date.
     pub(crate) fn predecessors(&self) -> Option<(&std::sync::Arc<super::scheduling_rules::After>, bool)> {
         Some((self.rules.after.as_ref()?, self.definition.joins_by_date()))
     }

@@ -32,9 +32,9 @@ pub struct Definition {
     pub description: String,
     /// The kind of work.
     pub kind: WorkKind,
-    /// Its trigger.
+    /// The task's trigger.
     pub trigger: Trigger,
-    /// Its action.
+    /// The task's action.
     pub action: Action,
     /// Maps JSON Pointers into the action's JSON to JSON Pointers into the execution's cause.
     pub inputs: BTreeMap<String, String>,
@@ -89,7 +89,7 @@ pub struct Definition {
     /// When an occurrence must have succeeded.
     #[serde(with = "Since::<17>")]
     pub deadline: Option<Deadline>,
-    /// Its parameters, by name.
+    /// The task's parameters, by name.
     #[serde(with = "Since::<19>")]
     pub parameters: BTreeMap<String, Parameter>,
     /// The hosts that run it. For a workflow, the default of its steps.
@@ -107,7 +107,7 @@ pub struct Definition {
     /// How long its ended executions are kept; `None` for the setting of each node.
     #[serde(with = "Since::<21>")]
     pub keep_executions: Option<Span>,
-    /// Its limits for each value of a parameter.
+    /// The task's limits for each value of a parameter.
     #[serde(with = "Since::<21>")]
     pub per_key: Option<Arc<PerKey>>,
     /// The title of its runs, with [references](crate::base::template) to parameters.
@@ -122,7 +122,7 @@ pub struct Definition {
     /// Whether a parameter comes from the [previous result](crate::tasks::parameters::PREVIOUS_RESULT).
     #[serde(with = "Since::<24>")]
     pub reads_previous: bool,
-    /// Its `hosts.order`.
+    /// The task's `hosts.order`.
     #[serde(with = "Since::<24>")]
     pub host_order: Option<HostOrder>,
     /// The zone of its trigger, if it refers to its name, or to its run in a default, a title or a call. Otherwise those are text.
@@ -257,7 +257,7 @@ impl Definition {
             || self.action.leaves().any(|action| action.script().is_some() || action.workspace().is_some())
     }
 
-    /// Its workspace, as its first program or container has it.
+    /// The task's workspace, as its first program or container has it.
     #[must_use]
     pub fn workspace(&self) -> Option<&Workspace> {
         self.action.leaves().find_map(Action::workspace)

@@ -68,7 +68,7 @@ impl Steps {
 pub struct Peak {
     /// Where the step begins.
     pub at: Timestamp,
-    /// Its fires.
+    /// The peak's fires.
     pub fires: u64,
 }
 

@@ -28,9 +28,9 @@ const UPLOAD_BIT: u64 = 1 << 63;
 pub enum ParameterKind {
     /// It is recorded as it is.
     Plain,
-    /// Its schema has `secret: true`.
+    /// The parameter's schema has `secret: true`.
     Secret,
-    /// Its schema has `type: file`.
+    /// The parameter's schema has `type: file`.
     File,
 }
 
@@ -133,11 +133,11 @@ pub(super) fn artifact_in(cause: &Json, from: &str) -> Option<Json> {
 /// A file that was uploaded for a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Upload {
-    /// That task.
+    /// The task for which the file was uploaded.
     pub task: TaskId,
     /// It takes the place of an execution in the key of the stored file.
     pub id: ExecutionId,
-    /// Its size.
+    /// The file's size.
     pub bytes: u64,
     /// The digest of its content.
     pub sha256: Hash,

@@ -19,9 +19,9 @@ pub const PREVIOUS_RESULT: &str = "/previous/result";
 /// One parameter of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Parameter {
-    /// Its JSON Schema as text, without `default` and `from`.
+    /// The parameter's JSON Schema as text, without `default` and `from`.
     pub schema: String,
-    /// Its default as JSON text.
+    /// The parameter's default as JSON text.
     pub default: Option<String>,
     /// A JSON Pointer into the cause, which also has `/scheduled_at`.
     pub from: Option<String>,
@@ -37,7 +37,7 @@ impl Parameter {
         default.and_then(Json::parse).is_some_and(|default| default.to_string() == value)
     }
 
-    /// Its pointer within the previous result, if it comes from there.
+    /// The parameter's pointer within the previous result, if it comes from there.
     #[must_use]
     pub fn previous_pointer(&self) -> Option<&str> {
         self.from.as_deref()?.strip_prefix(PREVIOUS_RESULT)

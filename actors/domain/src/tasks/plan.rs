@@ -272,10 +272,10 @@ impl Timetable {
 /// accepted it, or its zone data is.
 #[derive(Debug, thiserror::Error)]
 pub enum TimetableError {
-    /// Its definition cannot be read.
+    /// The task's definition cannot be read.
     #[error(transparent)]
     Unreadable(#[from] CodecError),
-    /// Its definition cannot be scheduled.
+    /// The task's definition cannot be scheduled.
     #[error(transparent)]
     Unschedulable(#[from] ScheduleError),
 }

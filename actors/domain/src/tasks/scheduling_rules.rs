@@ -58,7 +58,7 @@ pub struct SchedulingRules {
     pub listens: Option<Arc<Listening>>,
     /// The resources that an execution uses while it runs, if any.
     pub claims: Option<Arc<Claims>>,
-    /// Its dependencies; `None` unless that is its trigger, or a part of it.
+    /// The task's dependencies; `None` unless that is its trigger, or a part of it.
     pub after: Option<Arc<After>>,
     /// The number of lost attempts that ends an execution; `None` for [`Definition::MAX_LOSSES`].
     #[serde(with = "Since::<16>")]
@@ -304,7 +304,7 @@ impl SchedulingRules {
         }
     }
 
-    /// Its dependencies, if they give it its occurrences. Those [in a list](After::is_listed) do not.
+    /// The task's dependencies, if they give it its occurrences. Those [in a list](After::is_listed) do not.
     #[must_use]
     pub fn chained(&self) -> Option<&After> {
         self.after.as_deref().filter(|after| !after.is_listed)

@@ -10,7 +10,7 @@ use crate::encoding::codec::Since;
 /// A script. It is never a template: values reach it as variables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Script {
-    /// Its text, or the name of a built-in step.
+    /// The script's text, or the name of a built-in step.
     pub text: String,
     /// What has chosen the interpreter.
     pub interpreter: InterpreterSource,
@@ -21,7 +21,7 @@ pub struct Script {
 pub enum InterpreterSource {
     /// Nothing, or `interpreter: bash`: it runs under bash, and stops at its first failure.
     Default,
-    /// Its first line.
+    /// The script's first line.
     Shebang,
     /// The field `interpreter`.
     Field,

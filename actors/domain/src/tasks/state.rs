@@ -22,11 +22,11 @@ use crate::messages::event::PauseCause;
 /// One task as every replica holds it: its rules and its encoded definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {
-    /// Its permanent identifier.
+    /// The task's permanent identifier.
     pub id: TaskId,
-    /// Its slot in the replica.
+    /// The task's slot in the replica.
     pub slot: u32,
-    /// Its tenant.
+    /// The task's tenant.
     pub tenant: TenantId,
     /// Who created it.
     pub owner: Arc<str>,
@@ -43,7 +43,7 @@ pub struct Task {
     pub next: Option<Timestamp>,
     /// How often it was fired by its schedule.
     pub runs: u32,
-    /// Its consecutive failed executions, up to the one that ended last.
+    /// The task's consecutive failed executions, up to the one that ended last.
     pub failures: u32,
     /// When it was created.
     pub created_at: Timestamp,
@@ -51,10 +51,10 @@ pub struct Task {
     pub updated_at: Timestamp,
     /// The rules derived from its definition.
     pub rules: Arc<SchedulingRules>,
-    /// Its definition.
+    /// The task's definition.
     #[serde(serialize_with = "Sealed::serialize_definition")]
     pub definition: Sealed,
-    /// Its current and most recent activity.
+    /// The task's current and most recent activity.
     pub activity: SparseBox<Activity>,
     /// Where its events are in its tenant's log.
     pub stream: Stream,
@@ -66,7 +66,7 @@ const _: () = assert!(size_of::<Task>() == 160);
 /// Task state that exists only after it has run or an occurrence was overridden.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Activity {
-    /// Its executions that have not ended, oldest first.
+    /// The task's executions that have not ended, oldest first.
     pub open: Vec<ExecutionId>,
     /// Manually skipped or moved future occurrences, by instant.
     pub overrides: SparseBox<BTreeMap<Timestamp, Override>>,
@@ -106,7 +106,7 @@ pub struct Carryover {
     pub watermarks: Option<Sealed>,
     /// The run whose success moves them.
     pub latest_run: Option<ExecutionId>,
-    /// Its quarantined test cases and excluded runs.
+    /// The task's quarantined test cases and excluded runs.
     pub exemptions: Exemptions,
 }
 
@@ -285,7 +285,7 @@ pub struct LastExecution {
     pub id: ExecutionId,
     /// How it ended.
     pub status: Status,
-    /// Its scheduled time.
+    /// The execution's scheduled time.
     pub scheduled_at: Timestamp,
     /// When it ended.
     pub finished_at: Timestamp,

@@ -92,7 +92,7 @@ pub struct Text<'a> {
     pub owner: &'a str,
     /// The path from there to its field.
     pub field: &'a str,
-    /// Its place in that field.
+    /// The text's place in that field.
     pub slot: Slot<'a>,
     /// How it is masked.
     pub content: Content,
@@ -103,7 +103,7 @@ pub struct Text<'a> {
 }
 
 impl Text<'_> {
-    /// Its JSON Pointer in the task's document.
+    /// The text's JSON Pointer in the task's document.
     #[must_use]
     pub fn pointer(&self) -> String {
         let Self { owner, field, .. } = self;

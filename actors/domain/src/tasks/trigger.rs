@@ -91,13 +91,13 @@ pub struct TriggerOptions {
     pub filter: Option<Expression>,
     /// The values that it gives its task's parameters, as a JSON object.
     pub parameters: Option<Sealed>,
-    /// Its business days, the start of its day, and the zone of an `after` trigger.
+    /// The trigger's business days, the start of its day, and the zone of an `after` trigger.
     #[serde(with = "Since::<25>")]
     pub dates: DateRules,
 }
 
 impl Trigger {
-    /// Its schedules if it has several, and otherwise itself.
+    /// The trigger's schedules if it has several, and otherwise itself.
     #[must_use]
     pub fn parts(&self) -> &[Self] {
         match self {

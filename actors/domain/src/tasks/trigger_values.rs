@@ -68,13 +68,13 @@ impl Definition {
 }
 
 impl Task {
-    /// Its definition, if a trigger may give values. Most tasks are ruled out without decoding it.
+    /// The task's definition, if a trigger may give values. Most tasks are ruled out without decoding it.
     pub(crate) fn definition_for_values(&self) -> Option<Definition> {
         let may_have = self.rules.has_parameters && self.definition.may_use(Capability::TriggerValues);
         may_have.then(|| self.definition.open_definition().ok())?
     }
 
-    /// Its definition, if a schedule gives values.
+    /// The task's definition, if a schedule gives values.
     pub(crate) fn definition_with_schedule_values(&self) -> Option<Definition> {
         self.definition_for_values().filter(Definition::has_schedule_values)
     }

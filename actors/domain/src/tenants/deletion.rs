@@ -9,7 +9,7 @@ use crate::encoding::codec::Since;
 /// Deletes a tenant with all of its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantDeletion {
-    /// Its name.
+    /// The tenant's name.
     pub tenant: Arc<str>,
     /// The format version that added this request.
     pub since: Since<13>,
@@ -28,7 +28,7 @@ pub enum TenantEvent {
     /// The tenant was deleted. Recorded in the cluster's hash chain and as the last event of the tenant's
     /// own, whose earlier bodies are erased.
     Deleted {
-        /// Its name.
+        /// The tenant's name.
         tenant: Arc<str>,
         /// How many tasks it still had.
         tasks: u64,

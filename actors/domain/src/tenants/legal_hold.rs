@@ -21,7 +21,7 @@ pub enum LegalHoldRequest {
     },
     /// Releases a hold.
     Release {
-        /// Its name.
+        /// The hold's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<12>,
@@ -42,7 +42,7 @@ pub enum LegalHoldEvent {
     },
     /// A legal hold was released.
     Released {
-        /// Its name.
+        /// The hold's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<12>,

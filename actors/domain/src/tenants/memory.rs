@@ -78,9 +78,9 @@ impl MemoryUsage {
 pub struct MemoryPressure {
     /// Whether it is the sum of all tenants.
     pub is_cluster: bool,
-    /// Its usage.
+    /// The memory that is used.
     pub used_bytes: u64,
-    /// Its limit.
+    /// The memory limit.
     pub limit_bytes: u64,
 }
 

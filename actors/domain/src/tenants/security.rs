@@ -26,16 +26,16 @@ pub const API_KEY_SUBJECT: &str = "key:";
 pub enum SecurityRequest {
     /// Creates a secret or replaces its value.
     PutSecret {
-        /// Its name.
+        /// The secret's name.
         name: Arc<str>,
-        /// Its value.
+        /// The secret's value.
         value: Sealed,
         /// The format version that added this variant.
         since: Since<11>,
     },
     /// Deletes a secret.
     DeleteSecret {
-        /// Its name.
+        /// The secret's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<11>,
@@ -49,21 +49,21 @@ pub enum SecurityRequest {
     },
     /// Revokes an API key.
     RevokeApiKey {
-        /// Its name.
+        /// The key's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<11>,
     },
     /// A key was used.
     UseApiKey {
-        /// Its name.
+        /// The key's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<11>,
     },
     /// Revokes a token.
     RevokeToken {
-        /// Its `jti`.
+        /// The token's `jti`.
         id: Arc<str>,
         /// When the token expires anyway.
         expires_at: Option<Timestamp>,
@@ -72,7 +72,7 @@ pub enum SecurityRequest {
     },
     /// Disables a user: their tasks stop running, their tokens are rejected, and their API keys are suspended.
     DisableUser {
-        /// Their `sub`.
+        /// The user's `sub`.
         subject: Arc<str>,
         /// The format version that added this variant.
         since: Since<13>,
@@ -82,7 +82,7 @@ pub enum SecurityRequest {
     },
     /// Enables a disabled user.
     EnableUser {
-        /// Their `sub`.
+        /// The user's `sub`.
         subject: Arc<str>,
         /// The format version that added this variant.
         since: Since<13>,
@@ -96,11 +96,11 @@ pub enum SecurityRequest {
     },
     /// Sets the scope of a secret, and its value in the same step if there is one.
     ScopeSecret {
-        /// Its name.
+        /// The secret's name.
         name: Arc<str>,
-        /// Its value. Without one, the secret must exist.
+        /// The secret's value. Without one, the secret must exist.
         value: Option<Sealed>,
-        /// Its scope.
+        /// The secret's scope.
         scope: SecretScope,
         /// The format version that added this variant.
         since: Since<15>,
@@ -114,7 +114,7 @@ pub enum SecurityRequest {
     },
     /// Creates or replaces a grant.
     PutGrant {
-        /// Its name.
+        /// The grant's name.
         name: Arc<str>,
         /// The grant.
         grant: Grant,
@@ -123,7 +123,7 @@ pub enum SecurityRequest {
     },
     /// Revokes a grant.
     RevokeGrant {
-        /// Its name.
+        /// The grant's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<23>,
@@ -137,9 +137,9 @@ pub enum SecurityRequest {
     },
     /// Gives an API key a new secret.
     RotateApiKey {
-        /// Its name.
+        /// The key's name.
         name: Arc<str>,
-        /// Its ID, because the proposer has checked the caller's rights against this very key.
+        /// The key's ID, because the proposer has checked the caller's rights against this very key.
         id: u64,
         /// The digest of the new secret.
         digest: [u8; 32],
@@ -152,7 +152,7 @@ pub enum SecurityRequest {
     },
     /// Ends all suspensions of API keys.
     ConfirmApiKeys {
-        /// Their names.
+        /// The names of the keys.
         names: Vec<Arc<str>>,
         /// The format version that added this variant.
         since: Since<26>,
@@ -191,18 +191,18 @@ pub struct Reencryption {
 pub enum SecurityEvent {
     /// A secret was created or its value replaced.
     SecretPut {
-        /// Its name.
+        /// The secret's name.
         name: Arc<str>,
-        /// Its version now, from 1.
+        /// The secret's version now, from 1.
         version: u32,
-        /// Its value.
+        /// The secret's value.
         value: Sealed,
         /// The format version that added this variant.
         since: Since<11>,
     },
     /// A secret was deleted.
     SecretDeleted {
-        /// Its name.
+        /// The secret's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<11>,
@@ -216,21 +216,21 @@ pub enum SecurityEvent {
     },
     /// An API key was revoked.
     ApiKeyRevoked {
-        /// Its name.
+        /// The key's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<11>,
     },
     /// An API key was used again. Recorded at most once an hour per key.
     ApiKeyUsed {
-        /// Its name.
+        /// The key's name.
         name: Arc<str>,
         /// The format version that added this variant.
         since: Since<11>,
     },
     /// A token was revoked.
     TokenRevoked {
-        /// Its `jti`.
+        /// The token's `jti`.
         id: Arc<str>,
         /// When the token expires anyway.
         expires_at: Option<Timestamp>,
@@ -239,14 +239,14 @@ pub enum SecurityEvent {
     },
     /// A user was disabled.
     UserDisabled {
-        /// Their `sub`.
+        /// The user's `sub`.
         subject: Arc<str>,
         /// The format version that added this variant.
         since: Since<13>,
     },
     /// A user was enabled again.
     UserEnabled {
-        /// Their `sub`.
+        /// The user's `sub`.
         subject: Arc<str>,
         /// The format version that added this variant.
         since: Since<13>,
@@ -260,7 +260,7 @@ pub enum SecurityEvent {
     },
     /// The scope of a secret was set, changed or removed.
     SecretScopeChanged {
-        /// Its name.
+        /// The secret's name.
         name: Arc<str>,
         /// The new scope.
         scope: SecretScope,
@@ -281,7 +281,7 @@ pub enum SecurityEvent {
     },
     /// A grant was created or replaced.
     AccessGranted {
-        /// Its name.
+        /// The grant's name.
         name: Arc<str>,
         /// The grant.
         grant: Grant,
@@ -290,7 +290,7 @@ pub enum SecurityEvent {
     },
     /// A grant was revoked.
     AccessRevoked {
-        /// Its name.
+        /// The grant's name.
         name: Arc<str>,
         /// What it granted.
         grant: Grant,
@@ -306,7 +306,7 @@ pub enum SecurityEvent {
     },
     /// An API key got a new secret, which ended its suspensions.
     ApiKeyRotated {
-        /// Its name.
+        /// The key's name.
         name: Arc<str>,
         /// The digest of the new secret.
         digest: [u8; 32],
@@ -319,7 +319,7 @@ pub enum SecurityEvent {
     },
     /// API keys were suspended, because their user was disabled or their tenant was restored or imported.
     ApiKeysSuspended {
-        /// Their names.
+        /// The names of the keys.
         names: Vec<Arc<str>>,
         /// The cause.
         cause: Suspension,
@@ -330,7 +330,7 @@ pub enum SecurityEvent {
     },
     /// The user with whom API keys were suspended was enabled again.
     ApiKeysResumed {
-        /// Their names.
+        /// The names of the keys.
         names: Vec<Arc<str>>,
         /// The user's `sub`.
         subject: Arc<str>,
@@ -339,7 +339,7 @@ pub enum SecurityEvent {
     },
     /// Suspended API keys were confirmed, and work again.
     ApiKeysConfirmed {
-        /// Their names.
+        /// The names of the keys.
         names: Vec<Arc<str>>,
         /// The format version that added this variant.
         since: Since<26>,
@@ -387,9 +387,9 @@ impl SecretScope {
 /// The stored part of an API key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiKey {
-    /// Its name, unique within its tenant.
+    /// The key's name, unique within its tenant.
     pub name: Arc<str>,
-    /// Its globally unique ID.
+    /// The key's globally unique ID.
     pub id: u64,
     /// The SHA-256 digest of its secret part, which has too many bits to be guessed.
     pub digest: [u8; 32],
@@ -397,10 +397,10 @@ pub struct ApiKey {
     pub roles: Vec<Arc<str>>,
     /// When it expires.
     pub expires_at: Option<Timestamp>,
-    /// Its restrictions.
+    /// The key's restrictions.
     #[serde(with = "Since::<13>")]
     pub limits: KeyLimits,
-    /// Those of its roles that its creator did not have by name. They do not count for approvals.
+    /// The key's roles that its creator did not have by name. They do not count for approvals.
     #[serde(with = "Since::<23>")]
     pub unvouched_roles: Vec<Arc<str>>,
 }
@@ -408,7 +408,7 @@ pub struct ApiKey {
 /// Why an API key does not authenticate. Its tasks are not affected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Suspension {
-    /// Its tenant was restored or imported, and the key may have been revoked since that copy was made.
+    /// The key's tenant was restored or imported, and the key may have been revoked since that copy was made.
     Restore,
     /// This user, who may know its secret, was disabled.
     User(Arc<str>),

@@ -22,7 +22,7 @@ pub struct SessionId {
 /// A session whose user has signed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedSession {
-    /// Its identity.
+    /// The session's identity.
     pub id: SessionId,
     /// When its token expires anyway. `None` for an API key.
     pub expires_at: Option<Timestamp>,

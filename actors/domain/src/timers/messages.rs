@@ -36,7 +36,7 @@ impl TimerId {
 /// The timer that started an execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimerOrigin {
-    /// Its key.
+    /// The timer's key.
     pub key: Arc<str>,
     /// Who set it.
     pub set_by: Arc<str>,
@@ -54,7 +54,7 @@ pub enum DueTime {
 /// A timer to set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTimer {
-    /// Its key.
+    /// The timer's key.
     pub key: Arc<str>,
     /// When it fires.
     pub due: DueTime,
@@ -69,16 +69,16 @@ pub struct NewTimer {
 pub enum TimerRequest {
     /// Sets timers, replacing the pending ones with the same keys.
     Set {
-        /// Their task.
+        /// The task of the timers.
         task: TaskId,
         /// The timers.
         timers: Vec<NewTimer>,
     },
     /// Cancels a pending timer.
     Cancel {
-        /// Its task.
+        /// The timer's task.
         task: TaskId,
-        /// Its key.
+        /// The timer's key.
         key: Arc<str>,
     },
     /// Fires a bounded number of due timers. The state chooses them, so the request cannot be stale.
@@ -88,7 +88,7 @@ pub enum TimerRequest {
     },
     /// Replaces one particular timer. It is rejected if that timer has ended, so that its work is not done twice.
     Change {
-        /// Its task.
+        /// The timer's task.
         task: TaskId,
         /// The [sequence](TimerId::sequence) of the pending timer.
         replaces: u64,
@@ -104,9 +104,9 @@ pub enum TimerRequest {
 pub enum TimerEvent {
     /// The record's actor set a timer, or replaced a pending one.
     Set {
-        /// Its task.
+        /// The timer's task.
         task: TaskId,
-        /// Its key.
+        /// The timer's key.
         key: Arc<str>,
         /// When it is due. This is in the past only if `max_delay` has already expired.
         at: Timestamp,
@@ -117,9 +117,9 @@ pub enum TimerEvent {
     },
     /// A pending timer was cancelled.
     Cancelled {
-        /// Its task.
+        /// The timer's task.
         task: TaskId,
-        /// Its key.
+        /// The timer's key.
         key: Arc<str>,
         /// The timer.
         timer: TimerId,
@@ -168,13 +168,13 @@ pub enum TimerRejection {
     /// The service found that the key's timer has fired. The state no longer knows that.
     #[error("the timer has already fired, as execution {execution}")]
     Fired {
-        /// Its execution.
+        /// The timer's execution.
         execution: ExecutionId,
     },
     /// An update would leave timers without their trigger.
     #[error("the trigger cannot change while timers are pending ({count}): cancel them, or delete the task")]
     Pending {
-        /// Their number.
+        /// The number of pending timers.
         count: u64,
     },
 }

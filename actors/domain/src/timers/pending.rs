@@ -52,7 +52,7 @@ impl Timer {
         Some(Self(fields.concat().into()))
     }
 
-    /// Its identifier, with the time at which it is due.
+    /// The timer's identifier, with the time at which it is due.
     #[must_use]
     pub fn id(&self) -> TimerId {
         TimerId {
@@ -67,7 +67,7 @@ impl Timer {
         Timestamp(i64::from_le_bytes(self.field(FIRST_SET_AT)))
     }
 
-    /// Its key.
+    /// The timer's key.
     #[must_use]
     pub fn key(&self) -> &str {
         str::from_utf8(self.key_bytes()).unwrap_or_default()
@@ -167,7 +167,7 @@ impl PendingTimers {
         self.count * TIMER_BYTES + self.bytes
     }
 
-    /// Their number.
+    /// The number of pending timers.
     #[must_use]
     pub fn count(&self) -> usize {
         self.count

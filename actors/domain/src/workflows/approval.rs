@@ -80,7 +80,7 @@ pub struct CoveredArtifact {
     pub step: Arc<str>,
     /// The index of the item in that step's matrix.
     pub item: Option<u32>,
-    /// Its path.
+    /// The artifact's path.
     pub path: Arc<str>,
     /// The SHA-256 digest of its content.
     pub sha256: Hash,

@@ -22,7 +22,7 @@ use crate::tasks::retry_on::RetryOn;
 /// One step of a workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Its name, which is unique in the workflow.
+    /// The step's name, which is unique in the workflow.
     pub name: String,
     /// What it does.
     pub work: StepWork,
@@ -67,11 +67,11 @@ pub struct StepOptions {
     pub is_join: bool,
     /// Whether its failure counts as a success, except for steps with `when: failed`.
     pub allows_failure: bool,
-    /// Its `if`, in place of a condition with pointers.
+    /// The step's `if`, in place of a condition with pointers.
     pub expression: Option<Expression>,
     /// The combinations that its matrix leaves out.
     pub exclude: Vec<Exclusion>,
-    /// Its directory, if its task has a workspace.
+    /// The step's directory, if its task has a workspace.
     pub workspace: WorkspaceUse,
     /// The number of [shards](crate::workflows::split) of each combination.
     pub split: Option<u32>,
@@ -136,7 +136,7 @@ impl Step {
         }
     }
 
-    /// Its action, unless it is an approval or a call.
+    /// The step's action, unless it is an approval or a call.
     #[must_use]
     pub fn action(&self) -> Option<&Action> {
         match &self.work {
@@ -145,7 +145,7 @@ impl Step {
         }
     }
 
-    /// Its approval, if it is one.
+    /// The step's approval, if it is one.
     #[must_use]
     pub fn approval(&self) -> Option<&Approval> {
         match &self.work {
@@ -154,7 +154,7 @@ impl Step {
         }
     }
 
-    /// Its call, if it is one.
+    /// The step's call, if it is one.
     #[must_use]
     pub fn call(&self) -> Option<&Call> {
         match &self.work {
@@ -208,7 +208,7 @@ pub struct CallAuthor {
     pub subject: String,
     /// The names of a user's roles in the tenant.
     pub roles: Vec<String>,
-    /// Those of a user's groups that had a grant.
+    /// The user's groups that had a grant.
     pub groups: Vec<String>,
 }
 

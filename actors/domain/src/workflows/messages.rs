@@ -76,9 +76,9 @@ impl ApprovalSubject {
 pub struct RecalledWorkflow {
     /// The version of the definition with which it started.
     pub version: u32,
-    /// That definition, unless it is the task's current one.
+    /// The definition with which the run started, unless it is the task's current one.
     pub definition: Option<Sealed>,
-    /// Its steps that ended. A step that was skipped because the run was stopped counts as cancelled.
+    /// The run's steps that ended. A step that was skipped because the run was stopped counts as cancelled.
     pub steps: Vec<KeptStep>,
     /// Where it continues; at the steps that failed if `None`.
     pub from: Option<RetryFrom>,
@@ -92,7 +92,7 @@ pub struct RecalledWorkflow {
 /// The step from which a run is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetryFrom {
-    /// Its position in the workflow.
+    /// The step's position in the workflow.
     pub step: u16,
     /// Whether it runs regardless of its `when` and `if`. An approval still has to be granted.
     pub is_forced: bool,
@@ -101,7 +101,7 @@ pub struct RetryFrom {
 /// What a step had achieved before its run was retried.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptStep {
-    /// Its position in the workflow.
+    /// The step's position in the workflow.
     pub step: u16,
     /// How it ended. In an event, `None` means that its other items run again.
     pub status: Option<Status>,
@@ -109,10 +109,10 @@ pub struct KeptStep {
     pub items: Option<u32>,
     /// The items of its matrix that succeeded. For a rollout, see [`KeptRollout`](super::KeptRollout).
     pub succeeded: Vec<u32>,
-    /// Its results by item, or at 0 without a matrix, if [a later step reads them](super::PlannedStep::is_read).
+    /// The step's results by item, or at 0 without a matrix, if [a later step reads them](super::PlannedStep::is_read).
     /// The state of its shards is stored here too; see [`Self::with_split`].
     pub results: Vec<(u32, Sealed)>,
-    /// Its hosts by item, if it ran on each host. A retry keeps them.
+    /// The step's hosts by item, if it ran on each host. A retry keeps them.
     #[serde(with = "Since::<20>")]
     pub hosts: Vec<Arc<str>>,
     /// The executions that it called and that did not succeed, by item, or at 0 without a matrix. A retry continues them.
@@ -197,7 +197,7 @@ pub enum WorkflowEvent {
         run: ExecutionId,
         /// The version of the definition with which it started.
         version: u32,
-        /// That definition.
+        /// The definition with which the run started.
         #[serde(serialize_with = "Sealed::serialize_definition")]
         definition: Sealed,
         /// The steps and items that do not run again.

@@ -18,7 +18,7 @@ use crate::tasks::trigger::Trigger;
 /// A workflow with its references resolved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Its steps; each comes after those that it needs.
+    /// The workflow's steps; each comes after those that it needs.
     pub steps: Vec<PlannedStep>,
     /// The task's parameters.
     pub parameters: BTreeMap<String, Parameter>,
@@ -29,13 +29,13 @@ pub struct Plan {
 pub struct PlannedStep {
     /// The step as it was defined.
     pub step: Step,
-    /// Its hosts, if it runs on each of them.
+    /// The step's hosts, if it runs on each of them.
     pub each_host: Option<Hosts>,
-    /// Its name.
+    /// The step's name.
     pub name: Arc<str>,
     /// The steps that it needs.
     pub needs: Vec<usize>,
-    /// Those steps, and all that they need.
+    /// The steps that this one needs, directly or indirectly.
     pub ancestors: BTreeSet<usize>,
     /// The ancestors that its action refers to.
     pub action_reads: BTreeSet<usize>,
@@ -231,7 +231,7 @@ impl Plan {
         })
     }
 
-    /// Those of `steps` of which a text with references reads more than the status.
+    /// The members of `steps` of which a text with references reads more than the status.
     pub(crate) fn read_results(&self, steps: &BTreeSet<usize>, text: &str) -> BTreeSet<usize> {
         let names: BTreeSet<&str> = step_references(text)
             .filter(|(_, rest)| !rest.starts_with(".status"))

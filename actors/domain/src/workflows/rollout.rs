@@ -95,7 +95,7 @@ impl KeptRollout {
         Self { hosts, outcomes, interrupted }
     }
 
-    /// Its stored form, without results and calls.
+    /// The rollout's stored form, without results and calls.
     #[must_use]
     pub fn to_steps(&self, plan: &Plan) -> Vec<KeptStep> {
         let entry = |step, status, succeeded| KeptStep {

@@ -39,7 +39,7 @@ impl SkipCause {
 /// How a step has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StepEnd {
-    /// Its status.
+    /// The step's status.
     pub status: Status,
     /// Why it was skipped.
     pub skip_cause: Option<SkipCause>,
@@ -74,13 +74,13 @@ pub enum SkipRefusal {
     /// Each host of a rollout goes through it.
     #[error("each host of a rollout goes through it; add `allow_failure`, and retry with `--latest`")]
     Rollout,
-    /// Its run is open, and it is not waiting.
+    /// The step's run is open, and it is not waiting.
     #[error(
         "while a run is open, only a step without items that waits, polls or retries can be skipped; skip a failed \
          step when the run has ended"
     )]
     NotWaiting,
-    /// Its run has ended, and it is not a cause of that.
+    /// The step's run has ended, and it is not a cause of that.
     #[error("it has not failed its run, or it follows a step that runs again")]
     NotFailed,
 }

@@ -27,7 +27,7 @@ pub const COUNT_VARIABLE: &str = "ESCAPEMENT_SHARD_COUNT";
 /// The place of an execution among the shards of its combination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestShard {
-    /// Its number, from 1.
+    /// The shard's number, from 1.
     pub index: u32,
     /// The number of shards.
     pub count: u32,

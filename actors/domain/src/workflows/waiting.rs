@@ -31,7 +31,7 @@ pub enum Wait {
 /// The events that end a wait.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwaitedEvent {
-    /// Their name.
+    /// The name of the events.
     pub name: String,
     /// JSON Pointers into the payload, and the JSON text that each must equal.
     pub filter: BTreeMap<String, String>,
@@ -136,7 +136,7 @@ impl Step {
         self.options.wait.as_deref()
     }
 
-    /// Its `poll`.
+    /// The step's `poll`.
     #[must_use]
     pub fn poll(&self) -> Option<&Poll> {
         self.options.poll.as_deref()

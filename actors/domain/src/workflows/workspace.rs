@@ -71,7 +71,7 @@ pub struct WorkspaceRun {
 /// The directory in which a step of a task with a workspace runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WorkspaceUse {
-    /// That of the run.
+    /// The workspace of the run.
     #[default]
     Shared,
     /// A fresh one with the run's commit, on any host.

@@ -18,11 +18,11 @@ use crate::workflows::RecalledWorkflow;
 pub struct Reopening {
     /// The execution.
     pub execution: ExecutionId,
-    /// Its task.
+    /// The execution's task.
     pub task: TaskId,
     /// The occurrence that triggered it.
     pub occurrence: Occurrence,
-    /// Its scheduled time.
+    /// The execution's scheduled time.
     pub scheduled_at: Timestamp,
     /// How it ended.
     pub status: Status,
@@ -30,13 +30,13 @@ pub struct Reopening {
     pub attempts: u32,
     /// The items that failed last, for its next attempt.
     pub retry_items: Option<Sealed>,
-    /// Its cause document as JSON text, if any.
+    /// The execution's cause document as JSON text, if any.
     pub cause: Option<Sealed>,
     /// The log index up to which the read models were read.
     pub as_of: u64,
     /// The ended run that resumes with it, if it belongs to one.
     pub run: Option<Box<RecalledRun>>,
-    /// Its parameters.
+    /// The execution's parameters.
     #[serde(with = "Since::<19>")]
     pub binding: Option<Arc<ExecutionInputs>>,
     /// What its steps had achieved, if it ran as a workflow.
@@ -50,7 +50,7 @@ pub struct Reopening {
 /// The skip of a step of a chain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecalledSkip {
-    /// Its reason.
+    /// The skip's reason.
     pub reason: SkipReason,
     /// Whether the step is to run even if its condition is not met.
     pub is_forced: bool,
@@ -67,7 +67,7 @@ pub struct RecalledRun {
     pub round: u32,
     /// Whether it was cancelled as a whole.
     pub cancelled: bool,
-    /// Its correlation ID.
+    /// The run's correlation ID.
     pub correlation_id: Arc<str>,
     /// The last execution of each of its tasks.
     pub steps: Vec<RecalledStep>,
@@ -78,9 +78,9 @@ pub struct RecalledRun {
 /// One step of a run that ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecalledStep {
-    /// Its execution.
+    /// The step's execution.
     pub ended: Reopening,
-    /// Its result as JSON text, if a later step may use it.
+    /// The step's result as JSON text, if a later step may use it.
     pub result: Option<Sealed>,
 }
 

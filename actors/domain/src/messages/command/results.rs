@@ -30,7 +30,7 @@ pub struct Report {
 pub struct AttemptResult {
     /// The execution.
     pub execution: ExecutionId,
-    /// Its tenant, for the record when the execution is no longer open.
+    /// The execution's tenant, for the record when the execution is no longer open.
     pub tenant: TenantId,
     /// The fencing token under which it was made.
     pub token: u64,
@@ -40,7 +40,7 @@ pub struct AttemptResult {
     pub finished_at: Timestamp,
     /// How it ended.
     pub outcome: AttemptOutcome,
-    /// Its resource usage, if the worker measured it.
+    /// The attempt's resource usage, if the worker measured it.
     pub usage: Option<Usage>,
     /// The files that it kept.
     #[serde(with = "Since::<19>")]

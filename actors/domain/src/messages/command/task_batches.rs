@@ -28,7 +28,7 @@ pub struct TaskChanges {
 pub enum TaskChange {
     /// It is created.
     Create(NewTask),
-    /// Its definition is replaced.
+    /// The task's definition is replaced.
     Update {
         /// The task.
         task: TaskId,
@@ -39,7 +39,7 @@ pub enum TaskChange {
         /// The new definition.
         #[serde(serialize_with = "Sealed::serialize_definition")]
         definition: Sealed,
-        /// Its first instant after the command's.
+        /// The task's first instant after the command's.
         next: Option<Timestamp>,
         /// The new paused state, if given.
         paused: Option<bool>,

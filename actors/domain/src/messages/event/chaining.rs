@@ -29,7 +29,7 @@ pub enum RunEvent {
         run: ExecutionId,
         /// How often it was retried, including this time.
         round: u32,
-        /// Its correlation ID.
+        /// The run's correlation ID.
         correlation_id: Arc<str>,
         /// How its steps ended, if the state no longer held them.
         recalled: Vec<EndedStep>,
@@ -90,13 +90,13 @@ pub struct ForcedStep {
 /// How a step of a run ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedStep {
-    /// Its task.
+    /// The step's task.
     pub task: TaskId,
-    /// Its execution, or the one that it would have been.
+    /// The step's execution, or the one that it would have been.
     pub execution: ExecutionId,
     /// How it ended.
     pub status: Status,
-    /// Its result as JSON text, if a later step may use it.
+    /// The step's result as JSON text, if a later step may use it.
     pub result: Option<Sealed>,
 }
 

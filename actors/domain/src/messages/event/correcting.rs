@@ -42,7 +42,7 @@ pub enum CorrectionEvent {
     },
     /// A cluster that has started does not know yet which tenants have moved to a shard, or has learned it.
     Shard {
-        /// That shard.
+        /// The shard that was checked.
         shard: Arc<str>,
         /// The result.
         check: ShardCheck,

@@ -32,27 +32,27 @@ use crate::tenants::memory::MemoryEvent;
 pub enum Event {
     /// A tenant was seen for the first time.
     TenantAdded {
-        /// Its number.
+        /// The tenant's number.
         number: TenantId,
-        /// Its name.
+        /// The tenant's name.
         name: Arc<str>,
     },
     /// A task was created.
     TaskCreated {
         /// The task's slot.
         slot: u32,
-        /// Its identifier.
+        /// The task's identifier.
         task: TaskId,
         /// Who created it.
         owner: Arc<str>,
         /// The rules derived from its definition.
         rules: Box<SchedulingRules>,
-        /// Its definition.
+        /// The task's definition.
         #[serde(serialize_with = "Sealed::serialize_definition")]
         definition: Sealed,
         /// When it was created, by its proposer's clock.
         created_at: Timestamp,
-        /// Its first instant.
+        /// The task's first instant.
         next: Option<Timestamp>,
         /// Whether it starts out paused.
         paused: bool,
@@ -63,14 +63,14 @@ pub enum Event {
         slot: u32,
         /// The task.
         task: TaskId,
-        /// Its version now.
+        /// The task's version now.
         version: u32,
         /// The rules derived from its definition.
         rules: Box<SchedulingRules>,
-        /// Its definition.
+        /// The task's definition.
         #[serde(serialize_with = "Sealed::serialize_definition")]
         definition: Sealed,
-        /// Its first instant under it.
+        /// The task's first instant under it.
         next: Option<Timestamp>,
     },
     /// A task was paused.
@@ -109,7 +109,7 @@ pub enum Event {
         execution: ExecutionId,
         /// The occurrence that triggered it.
         occurrence: Occurrence,
-        /// Its scheduled time.
+        /// The execution's scheduled time.
         scheduled_at: Timestamp,
         /// The version of the definition that it runs.
         task_version: u32,
@@ -117,7 +117,7 @@ pub enum Event {
         next: Option<Timestamp>,
         /// Whether it waits for an earlier execution of its task.
         held: bool,
-        /// Its parameters, or its place in a workflow.
+        /// The execution's parameters, or its place in a workflow.
         #[serde(with = "Since::<19>")]
         binding: Option<Arc<ExecutionInputs>>,
         /// Counts the runs of its task, from 1. It is set when the event is recorded, and is 0 for a step.
@@ -132,9 +132,9 @@ pub enum Event {
         task: TaskId,
         /// The execution that it would have been.
         execution: ExecutionId,
-        /// Its trigger.
+        /// The occurrence's trigger.
         occurrence: Occurrence,
-        /// Its scheduled time.
+        /// The occurrence's scheduled time.
         scheduled_at: Timestamp,
         /// The version of the definition.
         task_version: u32,
@@ -142,7 +142,7 @@ pub enum Event {
         next: Option<Timestamp>,
         /// The reason.
         reason: SkipReason,
-        /// Its parameters, or its place in a workflow.
+        /// The occurrence's parameters, or its place in a workflow.
         #[serde(with = "Since::<19>")]
         binding: Option<Arc<ExecutionInputs>>,
     },
@@ -212,9 +212,9 @@ pub enum Event {
         task: TaskId,
         /// The execution.
         execution: ExecutionId,
-        /// Its last attempt.
+        /// The execution's last attempt.
         ended: AttemptEnded,
-        /// Its result as JSON text.
+        /// The execution's result as JSON text.
         result: Option<Sealed>,
     },
     /// An execution failed permanently.
@@ -223,9 +223,9 @@ pub enum Event {
         task: TaskId,
         /// The execution.
         execution: ExecutionId,
-        /// Its last attempt.
+        /// The execution's last attempt.
         ended: AttemptEnded,
-        /// Its result as JSON text.
+        /// The execution's result as JSON text.
         result: Option<Sealed>,
         /// Why there is no further attempt.
         cause: GiveUpCause,
@@ -236,7 +236,7 @@ pub enum Event {
         task: TaskId,
         /// The execution.
         execution: ExecutionId,
-        /// Its last attempt, if one was running and its end is known.
+        /// The execution's last attempt, if one was running and its end is known.
         ended: Option<AttemptEnded>,
         /// Why it is not retried, or which timeout expired.
         cause: GiveUpCause,
@@ -258,7 +258,7 @@ pub enum Event {
         execution: ExecutionId,
         /// The reason.
         cause: CancelCause,
-        /// Its last attempt, if one was running.
+        /// The execution's last attempt, if one was running.
         ended: Option<AttemptEnded>,
     },
     /// An attempt was revoked, and its execution may not be retried.
@@ -289,7 +289,7 @@ pub enum Event {
         execution: ExecutionId,
         /// The occurrence that triggered it.
         occurrence: Occurrence,
-        /// Its scheduled time.
+        /// The execution's scheduled time.
         scheduled_at: Timestamp,
         /// The version of the definition that it runs now.
         task_version: u32,
@@ -299,42 +299,42 @@ pub enum Event {
         status: Status,
         /// The items that failed last, for its next attempt.
         retry_items: Option<Sealed>,
-        /// Its cause document as JSON text, if any.
+        /// The execution's cause document as JSON text, if any.
         cause: Option<Sealed>,
-        /// Its parameters, or its place in a workflow.
+        /// The execution's parameters, or its place in a workflow.
         #[serde(with = "Since::<19>")]
         binding: Option<Arc<ExecutionInputs>>,
     },
     /// A worker joined.
     WorkerJoined {
-        /// Its node.
+        /// The worker's node.
         node: NodeId,
-        /// Its incarnation.
+        /// The worker's incarnation.
         incarnation: Incarnation,
         /// Maximum concurrent attempts.
         slots: u32,
-        /// Its capabilities.
+        /// The worker's capabilities.
         offers: command::WorkerCapabilities,
     },
     /// A worker is draining and receives no new attempts.
     WorkerDraining {
-        /// Its node.
+        /// The worker's node.
         node: NodeId,
-        /// Its incarnation.
+        /// The worker's incarnation.
         incarnation: Incarnation,
     },
     /// A worker was lost. The following events revoke its attempts.
     WorkerLost {
-        /// Its node.
+        /// The worker's node.
         node: NodeId,
-        /// Its incarnation.
+        /// The worker's incarnation.
         incarnation: Incarnation,
     },
     /// A worker's report was received.
     WorkerReported {
-        /// Its node.
+        /// The worker's node.
         node: NodeId,
-        /// Its incarnation.
+        /// The worker's incarnation.
         incarnation: Incarnation,
         /// The report's number.
         sequence: u64,
@@ -363,7 +363,7 @@ pub enum Event {
         bulk: CommandId,
         /// Which part.
         part: u32,
-        /// Its tasks.
+        /// The part's tasks.
         tasks: Vec<command::NewTask>,
     },
     /// All parts of a bulk were staged and its tasks are being created.
@@ -465,16 +465,16 @@ pub enum Event {
     },
     /// A calendar was created or replaced.
     CalendarPut {
-        /// Its name.
+        /// The calendar's name.
         name: Arc<str>,
-        /// Its version now, from 1.
+        /// The calendar's version now, from 1.
         version: u32,
-        /// Its days and windows.
+        /// The calendar's days and windows.
         calendar: crate::schedule::calendar::Calendar,
     },
     /// A calendar was deleted.
     CalendarDeleted {
-        /// Its name.
+        /// The calendar's name.
         name: Arc<str>,
     },
     /// The holder of an attempt reported progress.
@@ -643,7 +643,7 @@ pub enum Event {
     PoolMembers {
         /// The pool's name.
         pool: Arc<str>,
-        /// Its members.
+        /// The pool's members.
         members: Vec<Arc<str>>,
         /// The format version that added this variant.
         since: Since<25>,

@@ -20,7 +20,7 @@ pub enum PlacementEvent {
     GatePut {
         /// The pool or limit.
         gate: ConcurrencyLimit,
-        /// Its version now, from 1.
+        /// The limit's version now, from 1.
         version: u32,
         /// The capacity.
         capacity: u32,
@@ -113,13 +113,13 @@ pub enum PlacementEvent {
     },
     /// A worker's slots or capabilities changed. It keeps its attempts, even if they exceed the new slots.
     WorkerReconfigured {
-        /// Its node.
+        /// The worker's node.
         node: NodeId,
-        /// Its incarnation.
+        /// The worker's incarnation.
         incarnation: Incarnation,
         /// Maximum concurrent attempts.
         slots: u32,
-        /// Its capabilities.
+        /// The worker's capabilities.
         offers: WorkerCapabilities,
         /// The format version that added this variant.
         since: Since<16>,

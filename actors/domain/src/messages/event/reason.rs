@@ -18,7 +18,7 @@ use crate::tasks::sealed::Sealed;
 /// How an attempt ended, as reported by its worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptEnded {
-    /// Its fencing token.
+    /// The attempt's fencing token.
     pub token: u64,
     /// When it began.
     pub started_at: Timestamp,
@@ -30,7 +30,7 @@ pub struct AttemptEnded {
     pub error: Option<Arc<str>>,
     /// JSON text of a list: the items that failed.
     pub failed_items: Option<Sealed>,
-    /// Its resource usage, if the worker measured it.
+    /// The attempt's resource usage, if the worker measured it.
     pub usage: Option<Usage>,
     /// The files that it kept.
     #[serde(with = "Since::<19>")]
@@ -59,9 +59,9 @@ pub enum SkipReason {
     ByHand,
     /// It could not be fired in time, and the misfire policy does not run it.
     Missed,
-    /// Its task is paused.
+    /// The occurrence's task is paused.
     Paused,
-    /// Its task has reached `max_runs`.
+    /// The occurrence's task has reached `max_runs`.
     Exhausted,
     /// It requires a dependency to succeed, and that dependency did not.
     Unsuccessful {
@@ -77,7 +77,7 @@ pub enum SkipReason {
         /// The format version that added this variant.
         since: Since<13>,
     },
-    /// Its tenant has reached its quota of open executions.
+    /// The occurrence's tenant has reached its quota of open executions.
     QuotaReached {
         /// The format version that added this variant.
         since: Since<13>,
@@ -108,7 +108,7 @@ pub enum SkipReason {
         /// The format version that added this variant.
         since: Since<19>,
     },
-    /// Its host is offline, drained or unknown, and it does not wait.
+    /// The occurrence's host is offline, drained or unknown, and it does not wait.
     HostUnavailable {
         /// The format version that added this variant.
         since: Since<20>,
@@ -125,7 +125,7 @@ pub enum SkipReason {
         /// The format version that added this variant.
         since: Since<23>,
     },
-    /// Its tenant, or the cluster, has reached its memory limit.
+    /// The occurrence's tenant, or the cluster, has reached its memory limit.
     MemoryFull(Since<24>),
     /// It is a step whose expression is false, with the values that decided that.
     ExpressionFalse(Arc<str>, Since<24>),
@@ -240,7 +240,7 @@ impl SkipReason {
 pub enum GiveUpCause {
     /// The maximum number of attempts has failed.
     AttemptsUsedUp,
-    /// Its definition does not retry failures of this class.
+    /// The execution's definition does not retry failures of this class.
     NotRetried,
     /// The execution timeout expired.
     ExecutionTimeout,
@@ -288,7 +288,7 @@ pub enum GiveUpCause {
         /// The format version that added this variant.
         since: Since<23>,
     },
-    /// Its task's filter could not be evaluated for its event, so it had no attempt.
+    /// The execution's task's filter could not be evaluated for its event, so it had no attempt.
     FilterFailed {
         /// The format version that added this variant.
         since: Since<26>,
@@ -405,12 +405,12 @@ pub enum ReleaseCause {
 pub enum RequeueCause {
     /// The time of its next attempt has come.
     RetryDue,
-    /// Its worker was lost, or it was restored from a backup and later holders are unknown.
+    /// The attempt's worker was lost, or it was restored from a backup and later holders are unknown.
     WorkerLost {
         /// The fencing token of the lost attempt; 0 if none is known.
         token: u64,
     },
-    /// Its worker shut down and released it.
+    /// The attempt's worker shut down and released it.
     HandedBack {
         /// The fencing token of the attempt.
         token: u64,
@@ -420,12 +420,12 @@ pub enum RequeueCause {
         /// The fencing token of the attempt.
         token: u64,
     },
-    /// Its worker shut down before starting it.
+    /// The attempt's worker shut down before starting it.
     NotStarted {
         /// The fencing token of the attempt.
         token: u64,
     },
-    /// Its worker was lost, and the execution has reached `retry.max_losses`. Only the cause of a `TaskLost`.
+    /// The attempt's worker was lost, and the execution has reached `retry.max_losses`. Only the cause of a `TaskLost`.
     TooManyLosses {
         /// The fencing token of the last attempt.
         token: u64,
@@ -434,7 +434,7 @@ pub enum RequeueCause {
         /// The format version that added this variant.
         since: Since<16>,
     },
-    /// Its host was silent, and its run held up the next occurrence. Only the cause of a `TaskLost`.
+    /// The attempt's host was silent, and its run held up the next occurrence. Only the cause of a `TaskLost`.
     Stalled {
         /// The fencing token of the attempt.
         token: u64,

@@ -45,7 +45,7 @@ footprint! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct WaitingCause {
     cause: Cause,
-    /// Its failures, and those of the causes that it has displaced (the Space-Saving algorithm).
+    /// The cause's failures, and those of the causes that it has displaced (the Space-Saving algorithm).
     weight: u64,
     example: Detail,
 }

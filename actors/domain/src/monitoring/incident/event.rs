@@ -103,7 +103,7 @@ pub enum IncidentEvent {
     Adopted {
         /// What it is about.
         subject: Subject,
-        /// Its state.
+        /// The incident's state.
         incident: Box<Incident>,
     },
     /// The events of a log were processed.

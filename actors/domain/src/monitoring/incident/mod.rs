@@ -143,9 +143,9 @@ pub struct Detail {
     pub event: Arc<str>,
     /// When it happened.
     pub at: Timestamp,
-    /// Its task.
+    /// The event's task.
     pub task: Option<TaskId>,
-    /// Its execution.
+    /// The event's execution.
     pub execution: Option<ExecutionId>,
     /// The display name of its subject, which outlasts a deleted task.
     pub name: Arc<str>,

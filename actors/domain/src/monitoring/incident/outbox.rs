@@ -77,9 +77,9 @@ pub struct Item {
 /// A message whose content is fixed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Envelope {
-    /// Its number, which is unique within the tenant.
+    /// The message's number, which is unique within the tenant.
     pub number: u64,
-    /// Its changes, all of one event type and phase.
+    /// The message's changes, all of one event type and phase.
     pub items: Vec<Item>,
 }
 

@@ -44,13 +44,13 @@ footprint! {
 /// An open incident.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
-    /// Its number within the notification, from 1.
+    /// The incident's number within the notification, from 1.
     pub number: u64,
     /// When the problem began.
     pub since: Timestamp,
     /// How often the problem has occurred.
     pub count: u32,
-    /// Its latest event.
+    /// The incident's latest event.
     pub detail: Detail,
     /// When it was first reported; absent while it is below the threshold.
     pub reported_at: Option<Timestamp>,
@@ -58,7 +58,7 @@ pub struct Incident {
     pub reminded_at: Timestamp,
     /// The number of escalation steps that it has reached.
     pub escalated: u8,
-    /// Its acknowledgement.
+    /// The incident's acknowledgement.
     pub acknowledged: Option<Acknowledgement>,
     /// Whether it reached the threshold while it was acknowledged, and is reported when that expires.
     pub is_deferred: bool,
@@ -82,7 +82,7 @@ pub struct MessageEntry {
     pub phase: Phase,
     /// The event that it reports.
     pub detail: Detail,
-    /// Its incident; absent for a notice.
+    /// The incident that changed; absent for a notice.
     pub incident: Option<ChangedIncident>,
 }
 
@@ -91,7 +91,7 @@ pub struct MessageEntry {
 pub struct ChangedIncident {
     /// What it is about.
     pub subject: Subject,
-    /// Its number.
+    /// The incident's number.
     pub number: u64,
     /// When the problem began.
     pub since: Timestamp,

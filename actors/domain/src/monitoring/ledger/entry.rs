@@ -167,7 +167,7 @@ impl fmt::Display for Excuse {
 pub enum EntryOutcome {
     /// It has no execution yet.
     Awaited,
-    /// Its execution has not ended.
+    /// The occurrence's execution has not ended.
     Open,
     /// It succeeded in time.
     Succeeded,
@@ -175,7 +175,7 @@ pub enum EntryOutcome {
     Overdue(Span),
     /// It has no deadline, and a retry or a backfill succeeded after the next occurrence was due.
     MadeUp,
-    /// Its execution ended with this status.
+    /// The occurrence's execution ended with this status.
     Ended(Status),
     /// It did not run.
     NotRun(Cause),
@@ -194,7 +194,7 @@ impl EntryOutcome {
 pub struct Resolution {
     /// The operator.
     pub by: Arc<str>,
-    /// Their reason.
+    /// The operator's reason.
     pub reason: Arc<str>,
     /// When they closed it.
     pub at: Timestamp,
@@ -230,9 +230,9 @@ pub(super) struct Notes {
 /// One due occurrence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its scheduled time.
+    /// The occurrence's scheduled time.
     pub at: Timestamp,
-    /// Its date in the zone of its trigger. A successor has the date of its predecessor.
+    /// The occurrence's date in the zone of its trigger. A successor has the date of its predecessor.
     pub day: Day,
     /// What became of it.
     pub outcome: EntryOutcome,
@@ -248,7 +248,7 @@ impl Entry {
         Self { at, day: Day::in_utc(at), outcome: EntryOutcome::Ended(status), link: Link::Other(run), notes }
     }
 
-    /// Its verdict.
+    /// The occurrence's verdict.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         match self.outcome {
@@ -277,7 +277,7 @@ impl Entry {
             && self.resolution().is_none()
     }
 
-    /// Its latest execution, or the one that succeeded.
+    /// The occurrence's latest execution, or the one that succeeded.
     #[must_use]
     pub fn execution(&self, task: TaskId) -> Option<ExecutionId> {
         match self.link {
@@ -287,7 +287,7 @@ impl Entry {
         }
     }
 
-    /// Its deadline, until it has succeeded.
+    /// The occurrence's deadline, until it has succeeded.
     #[must_use]
     pub fn deadline(&self) -> Option<Timestamp> {
         self.notes.as_ref()?.deadline
@@ -362,7 +362,7 @@ impl Entry {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
     verdicts: [u64; Verdict::ALL.len()],
-    /// Those of the missing ones that are no problem.
+    /// The missing occurrences that are no problem.
     tolerated: u64,
 }
 

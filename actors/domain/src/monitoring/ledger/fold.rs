@@ -195,7 +195,7 @@ impl Fold<'_> {
                 let excuse = self.reader().excuse_of_calendar(calendar);
                 self.pass(task, first..=last, count, Some(&excuse), next);
             }
-            // Also of a task that is not in the ledger, because it may get a schedule during the pause.
+            // This includes a task that is not in the ledger, because it may get a schedule during the pause.
             Event::TaskPaused { task, cause, ref terms, .. } => {
                 let actor = self.actor;
                 let now = self.at;

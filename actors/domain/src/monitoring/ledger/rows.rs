@@ -66,7 +66,7 @@ impl Key {
         [blocks, deleted, Self::Problem(0, TaskId(0))..Self::Problem(day_number(at), TaskId(0))]
     }
 
-    /// Its bytes, which end with those of its task.
+    /// The key's bytes, which end with those of its task.
     #[must_use]
     pub fn to_bytes(self) -> Vec<u8> {
         let (kind, number, task) = match self {

@@ -19,7 +19,7 @@ const OVERDUE_LOOKBACK: Span = Span::hours(32 * 24);
 /// The health of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// Its latest occurrence, apart from excused and pending ones and tolerated overlaps. A failure stays while it is retried.
+    /// The task's latest occurrence, apart from excused and pending ones and tolerated overlaps. A failure stays while it is retried.
     pub latest: Option<Entry>,
     /// The failed and missing occurrences that need a person, oldest first.
     pub open: Vec<Entry>,
@@ -29,7 +29,7 @@ pub struct Standing {
     pub recent_failure: Option<Entry>,
     /// An occurrence that is still pending after its deadline, or else one that has succeeded late within the last day.
     pub late: Option<Entry>,
-    /// Its resolved occurrences of the last week.
+    /// The task's resolved occurrences of the last week.
     resolved: Vec<Entry>,
 }
 

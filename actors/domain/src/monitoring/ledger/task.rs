@@ -50,9 +50,9 @@ pub(super) struct TaskRow {
     pub(super) monitor: Option<MonitorRow>,
     pub(super) deleted_at: Option<Timestamp>,
 
-    /// Its first instant that the cluster has not settled.
+    /// The task's first instant that the cluster has not settled.
     pub(super) next: Option<Timestamp>,
-    /// Its first instant that was lent to its host, and has no outcome.
+    /// The task's first instant that was lent to its host, and has no outcome.
     pub(super) lent_from: Option<Timestamp>,
     /// The current pause, and those that may cover unsettled instants.
     pub(super) pauses: Vec<Pause>,
@@ -63,7 +63,7 @@ pub(super) struct TaskRow {
     /// The latest ranges of instants that did not fire, with whether they were excused. A clock correction can make them due again.
     pub(super) gaps: Vec<(Timestamp, Timestamp, bool)>,
     pub(super) open: BTreeMap<ExecutionId, OpenRun>,
-    /// Its latest backfills that were given values before format 26. They do other work than the occurrences.
+    /// The task's latest backfills that were given values before format 26. They do other work than the occurrences.
     pub(super) backfills_with_values: Vec<CommandId>,
     /// The dates whose success a rerun has withdrawn, until the task succeeds for them again.
     pub(super) reruns: BTreeMap<Day, Withdrawal>,
@@ -75,11 +75,11 @@ pub(super) struct TaskRow {
 
     /// The time and the date of its newest occurrence.
     pub(super) newest: Option<(Timestamp, Day)>,
-    /// Its newest occurrence that is neither excused, pending nor a tolerated overlap.
+    /// The task's newest occurrence that is neither excused, pending nor a tolerated overlap.
     pub(super) latest: Option<Entry>,
-    /// Its last late occurrence, with the time of its success.
+    /// The task's last late occurrence, with the time of its success.
     pub(super) late: Option<(Timestamp, Entry)>,
-    /// Its open extra runs that have the time of an occurrence.
+    /// The task's open extra runs that have the time of an occurrence.
     #[serde(with = "Since::<26>")]
     pub(super) extra: BTreeSet<ExecutionId>,
 }

@@ -29,9 +29,9 @@ pub struct Reader<'a> {
 pub struct TaskDays {
     /// The task.
     pub task: TaskId,
-    /// Its latest name. Empty if the events that define it were pruned on another shard.
+    /// The task's latest name. Empty if the events that define it were pruned on another shard.
     pub name: Arc<str>,
-    /// Its latest labels, as `name=value`.
+    /// The task's latest labels, as `name=value`.
     pub labels: Vec<Arc<str>>,
     /// Whether it was deleted.
     pub is_deleted: bool,

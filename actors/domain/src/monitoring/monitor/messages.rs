@@ -69,9 +69,9 @@ enum_names!(PingKind { "start" => Start, "success" => Success, "fail" => Fail, "
 /// A monitor with an expired deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MonitorTimer {
-    /// Its tenant.
+    /// The monitor's tenant.
     pub tenant: TenantId,
-    /// Its task.
+    /// The monitor's task.
     pub task: TaskId,
     /// The expected time and its replacement, if a calendar forbids it. The proposer computes this, because it
     /// requires time zone data.
@@ -139,7 +139,7 @@ pub enum MonitorEvent {
         task: TaskId,
         /// The occurrence.
         occurrence: Occurrence,
-        /// Its scheduled time.
+        /// The occurrence's scheduled time.
         scheduled_at: Timestamp,
         /// The next occurrence.
         next: Option<Timestamp>,

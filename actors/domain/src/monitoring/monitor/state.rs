@@ -93,7 +93,7 @@ pub struct Expectation {
 /// A run that has started and not ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MonitorRun {
-    /// Its execution.
+    /// The run's execution.
     pub execution: ExecutionId,
     /// The job's own identifier of it.
     pub run_id: Option<u128>,
@@ -104,9 +104,9 @@ pub struct MonitorRun {
 /// One monitor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Monitor {
-    /// Its settings.
+    /// The monitor's settings.
     pub settings: MonitorSettings,
-    /// Its last recorded state.
+    /// The monitor's last recorded state.
     pub state: MonitorState,
     /// When it entered that state.
     pub state_since: Timestamp,
@@ -120,7 +120,7 @@ pub struct Monitor {
     pub last_run_at: Option<Timestamp>,
     /// Whether the last execution with an outcome succeeded.
     pub succeeded: Option<bool>,
-    /// Its open runs, oldest first.
+    /// The monitor's open runs, oldest first.
     pub runs: Vec<MonitorRun>,
 }
 
@@ -154,7 +154,7 @@ impl Monitor {
         run.started_at.plus(self.settings.run_limit)
     }
 
-    /// Its next timer.
+    /// The monitor's next timer.
     #[must_use]
     pub fn deadline(&self) -> Option<Timestamp> {
         let becomes_late = self.expectation.filter(|ping| !ping.is_overdue).map(|ping| ping.at);

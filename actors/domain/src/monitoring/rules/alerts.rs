@@ -25,7 +25,7 @@ use crate::tenants::rules::shards::Transfer;
 pub struct StoredAlert {
     /// The rule as JSON text.
     pub rule: Arc<str>,
-    /// Its version, from 1.
+    /// The rule's version, from 1.
     pub version: u32,
     /// When it last changed.
     pub updated_at: Timestamp,

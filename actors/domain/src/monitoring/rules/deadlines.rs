@@ -64,7 +64,7 @@ pub(crate) struct WatchedTask {
     /// A moving average of the durations of its successful attempts.
     usual: Option<Span>,
     watches: BTreeMap<ExecutionId, Watch>,
-    /// Its open runs of a workflow.
+    /// The task's open runs of a workflow.
     #[serde(with = "Since::<25>")]
     runs: BTreeMap<ExecutionId, BusyTime>,
     /// The scheduled time of the latest occurrence that was warned of before it started.

@@ -30,7 +30,7 @@ pub struct StoredNotification {
     pub rule: Sealed,
     /// The channel as JSON text, encrypted if there is a master key.
     pub channel: Sealed,
-    /// Its version, from 1.
+    /// The notification's version, from 1.
     pub version: u32,
     /// When it last changed.
     pub updated_at: Timestamp,

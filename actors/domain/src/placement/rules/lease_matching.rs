@@ -104,7 +104,7 @@ pub(crate) fn worker_of(open: &Execution) -> Option<&Arc<str>> {
 pub(crate) struct Load {
     /// When the newest was leased; `None` if the worker is idle.
     newest: Option<Timestamp>,
-    /// The same among those that a loss would end.
+    /// When the newest job was leased that a loss would end.
     newest_fragile: Option<Timestamp>,
 }
 

@@ -53,7 +53,7 @@ pub struct QueueMetrics {
     pub name: Arc<str>,
     /// Whether leasing is paused.
     pub is_paused: bool,
-    /// Its open jobs.
+    /// The queue's open jobs.
     pub depth: QueueDepth,
     /// The waiting jobs that the limits would let start now, given enough workers.
     pub ready: usize,

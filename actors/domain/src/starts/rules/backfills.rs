@@ -37,7 +37,7 @@ use crate::timers::rules::TaskKey;
 /// One backfill that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backfill {
-    /// Its tenant.
+    /// The backfill's tenant.
     pub tenant: TenantId,
     /// The task that is run.
     pub task: TaskId,
@@ -45,7 +45,7 @@ pub struct Backfill {
     pub slot: u32,
     /// When it was requested.
     pub started_at: Timestamp,
-    /// Its first and its last instant.
+    /// The backfill's first and its last instant.
     pub range: (Timestamp, Timestamp),
     /// How many instants it has.
     pub total: u32,

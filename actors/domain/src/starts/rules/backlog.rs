@@ -31,9 +31,9 @@ pub(crate) const LISTED_JOBS_MAX: usize = OPEN_EXECUTIONS_PER_TASK_MAX / 2;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Backlogs {
     by_task: BTreeMap<TaskKey, BTreeSet<ExecutionId>>,
-    /// Those whose task is deleted.
+    /// The backlogs whose task is deleted.
     orphaned: BTreeSet<TaskKey>,
-    /// Those that wait for their task's turn, by their turns in the queue.
+    /// The executions that wait for their task's turn, by their turns in the queue.
     lines: BTreeMap<(TaskKey, u64), ExecutionId>,
     pub(crate) keys: JobKeys,
 }

@@ -32,9 +32,9 @@ pub(crate) type HookId = (TenantId, Arc<str>);
 /// A hook in the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredHook {
-    /// Its definition.
+    /// The hook's definition.
     pub hook: Hook,
-    /// Its credentials.
+    /// The hook's credentials.
     pub credentials: HookCredentials,
     /// Counts its changes, from 1.
     pub version: u32,

@@ -39,7 +39,7 @@ use crate::tenants::rules::shards::Transfer;
 /// An event that is being dispatched or has open executions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Publication {
-    /// Its tenant.
+    /// The event's tenant.
     pub(crate) tenant: TenantId,
     /// The event's name.
     pub(crate) name: Arc<str>,
@@ -47,9 +47,9 @@ pub(crate) struct Publication {
     pub(crate) payload: Sealed,
     /// When it was published.
     pub(crate) at: Timestamp,
-    /// Its position among all events: the index of its log entry, and its ordinal there.
+    /// The event's position among all events: the index of its log entry, and its ordinal there.
     place: (u64, u32),
-    /// Its dispatch progress.
+    /// The event's dispatch progress.
     dispatch: DispatchProgress,
     /// How many of its executions are open.
     open: u32,

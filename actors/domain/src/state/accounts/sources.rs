@@ -64,7 +64,7 @@ enum Source {
 }
 
 impl Source {
-    /// Those of a task or an execution that are large enough to be counted.
+    /// The sources of a task or an execution that are large enough to be counted.
     fn counted(definition: &Sealed, rules: &Arc<SchedulingRules>) -> impl Iterator<Item = Self> + use<> {
         let is_long = definition.size() >= COUNTED_DEFINITION_BYTES_MIN;
         let definition = is_long.then(|| Self::Definition(Body(definition.clone())));

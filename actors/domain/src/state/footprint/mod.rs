@@ -28,7 +28,7 @@ const NODE_HEADER_BYTES: usize = 16;
 
 /// A value in the replicated state.
 pub(crate) trait Footprint {
-    /// Its bytes inside the value or collection that contains it.
+    /// The value's bytes inside the value or collection that contains it.
     const SIZE: usize;
     /// Whether it never allocates, so that a collection of it is counted by its length.
     const IS_FLAT: bool = false;

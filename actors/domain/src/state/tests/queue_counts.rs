@@ -13,7 +13,7 @@ use crate::starts::{NewJob, StartRequest};
 use crate::tasks::claims::PerKey;
 use crate::tasks::parameters::Parameter;
 
-/// Also checks that a restored replica counts the same.
+/// The queue's metrics, after checking that a restored replica counts the same.
 fn metrics(world: &World) -> QueueMetrics {
     let [counted, recounted] = [&world.replica, &restored(&world.replica)].map(|replica| {
         replica.queue_metrics(world.tenant(), Some("suites"), Timestamp(world.now)).pop().unwrap_or_default()

@@ -24,9 +24,9 @@ use crate::tenants::rules::shards::Transfer;
 /// A calendar with its version and modification time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredCalendar {
-    /// Its days and windows.
+    /// The calendar's days and windows.
     pub calendar: Arc<Calendar>,
-    /// Its version, from 1.
+    /// The calendar's version, from 1.
     pub version: u32,
     /// When it last changed.
     pub updated_at: Timestamp,

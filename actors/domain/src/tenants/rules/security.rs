@@ -33,7 +33,7 @@ use crate::tenants::session::SignOuts;
 /// A stored secret and who last set it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredSecret {
-    /// Its value.
+    /// The secret's value.
     pub value: Sealed,
     /// Counts its values, from 1.
     pub version: u32,
@@ -41,7 +41,7 @@ pub struct StoredSecret {
     pub updated_at: Timestamp,
     /// The user who set it.
     pub updated_by: Arc<str>,
-    /// Its scope.
+    /// The secret's scope.
     #[serde(with = "Since::<15>")]
     pub scope: SecretScope,
 }
@@ -64,7 +64,7 @@ pub struct StoredApiKey {
     pub created_by: Arc<str>,
     /// When its use was last recorded.
     pub used_at: Option<Timestamp>,
-    /// Its latest rotation.
+    /// The key's latest rotation.
     #[serde(with = "Since::<26>")]
     pub rotation: Option<Box<KeyRotation>>,
     /// The reasons for which it does not authenticate.

@@ -1,7 +1,7 @@
 //! The events of a move.
 //!
-//! Those that change where a tenant lives are in the cluster's hash chain, so they survive the erasure of a tenant.
-//! Those with a tenant's data, and the marks for its auditors, are in the tenant's own.
+//! Events that change where a tenant lives are in the cluster's hash chain, so they survive the erasure of a tenant.
+//! Events with a tenant's data, and those for its auditors, are in the tenant's own.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -89,7 +89,7 @@ pub enum ShardStep {
     },
     /// Another shard has the tenant, and took it over in the request's epoch. This corrects an outdated location.
     Relocate {
-        /// That shard.
+        /// The shard that has the tenant.
         shard: Arc<str>,
         /// The epoch in which this cluster handed the tenant over, according to its history; 0 if it never did.
         left_in: u64,
@@ -178,7 +178,7 @@ pub struct RelayedEnd {
     pub execution: ExecutionId,
     /// The attempt's fencing token.
     pub token: u64,
-    /// Its result; `None` if its worker was lost.
+    /// The attempt's result; `None` if its worker was lost.
     pub result: Option<Box<AttemptResult>>,
 }
 

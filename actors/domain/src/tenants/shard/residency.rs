@@ -87,7 +87,7 @@ pub struct Departure {
 pub struct DepartedAttempt {
     /// Whether the target has cancelled it.
     pub is_stopped: bool,
-    /// Its end.
+    /// The attempt's end.
     pub end: Option<RelayedEnd>,
 }
 

@@ -131,7 +131,7 @@ impl ClusterState {
         self.open_before_backlog(task).chain(self.backlogs.of(task))
     }
 
-    /// Those of them that are few enough for one command.
+    /// The open executions of a task that are few enough for one command.
     pub(crate) fn open_before_backlog<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = &'a ExecutionId> {
         task.activity.open.iter().chain(self.timers.open.get(&(task.tenant, task.id)).into_iter().flatten())
     }

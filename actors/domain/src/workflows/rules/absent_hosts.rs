@@ -65,7 +65,7 @@ impl ApplyContext<'_> {
     }
 }
 
-/// Its class keeps `allow_failure` from covering it.
+/// The failure's class keeps `allow_failure` from covering it.
 pub(super) fn failed_for_absence(task: TaskId, execution: ExecutionId, host: &str, now: Timestamp) -> Event {
     let error = format!("not started, because `{host}` is offline, drained or no longer selected");
     let ended = ended_without_worker(now, now, Some((FailureClass::Inputs, error)));

@@ -23,7 +23,7 @@ use crate::workflows::{KeptRollout, Plan};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HostProgress {
     batches: Rollout,
-    /// Those that have not begun in this round, in their order.
+    /// The hosts that have not begun in this round, in their order.
     pending: VecDeque<u32>,
     /// The pending ones that an earlier round interrupted. They come first, and share no batch with others.
     interrupted: u32,

@@ -96,11 +96,11 @@ footprint! {
 /// One tenant's runs that have a next move.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DueRuns {
-    /// Those whose move ends work, or opens their only step.
+    /// The runs whose move ends work, or opens their only step.
     pub(crate) unconditional: BTreeSet<ExecutionId>,
-    /// Those that would open their only step, but do not [lead].
+    /// The runs that would open their only step, but do not [lead].
     trailing: BTreeSet<ExecutionId>,
-    /// Those that have an open step, and may open another.
+    /// The runs that have an open step, and may open another.
     pub(crate) growing: BTreeSet<ExecutionId>,
 }
 

@@ -114,7 +114,7 @@ pub(super) struct StepState {
     /// How it ended.
     pub(super) status: Option<Status>,
     pub(super) open: BTreeSet<ExecutionId>,
-    /// Its matrix, while items remain.
+    /// The step's matrix, while items remain.
     pub(super) matrix: Option<Arc<Matrix>>,
     /// The number of items of its matrix.
     pub(super) items: Option<u32>,
@@ -123,7 +123,7 @@ pub(super) struct StepState {
     pub(super) kept_items: BTreeSet<u32>,
     /// The status that its items give it so far, unless all succeeded.
     unsuccessful: Option<Status>,
-    /// Its results by item, if a later step reads them. Empty once they are too long.
+    /// The step's results by item, if a later step reads them. Empty once they are too long.
     pub(super) results: Counted<u32, Sealed>,
     pub(super) result_bytes: u64,
     #[serde(with = "Since::<20>")]

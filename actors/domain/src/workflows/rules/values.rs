@@ -310,7 +310,7 @@ impl StepState {
         bytes + self.items.map_or(0, |items| (items as usize + 1).max(2))
     }
 
-    /// Its part of the run's result. An operator's skip is marked, so that its readers fail and do not take a default.
+    /// The step's part of the run's result. An operator's skip is marked, so that its readers fail and do not take a default.
     fn result_or_mark(&self) -> Option<String> {
         if self.skip_cause == Some(SkipCause::Operator) {
             return Some(Alteration::Skipped.of(Json::null()).to_string());

@@ -111,7 +111,7 @@ impl WaitIndex {
 }
 
 impl WorkflowRun {
-    /// Its business date, if one of its waits needs it.
+    /// The run's business date, if one of its waits needs it.
     pub(super) fn date(&self) -> Option<Day> {
         self.waits.as_ref()?.date
     }

@@ -77,7 +77,7 @@ struct DatedTask {
 /// One date of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct TaskDay {
-    /// Its latest success, or the occurrence that an operator has continued without.
+    /// The task's latest success, or the occurrence that an operator has continued without.
     outcome: Option<StepOutcome>,
     /// Whether a rerun has withdrawn its outcome, so that the history must not restore it.
     is_withdrawn: bool,

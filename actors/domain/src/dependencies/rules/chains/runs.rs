@@ -31,7 +31,7 @@ pub struct Run {
     cancelled: bool,
     /// The correlation ID of all of its executions.
     pub(crate) correlation_id: Arc<str>,
-    /// Its open executions that were started or reopened after its first step ended.
+    /// The run's open executions that were started or reopened after its first step ended.
     pub(crate) open: BTreeSet<ExecutionId>,
     /// The steps that have been decided.
     pub(crate) steps: BTreeMap<TaskId, RunStep>,
@@ -77,7 +77,7 @@ pub struct StepOutcome {
     pub execution: ExecutionId,
     /// How it ended.
     pub status: Status,
-    /// Its result as JSON text.
+    /// The step's result as JSON text.
     pub result: Option<Sealed>,
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct DueStep {
     pub(crate) tenant: TenantId,
     /// Why it is skipped, if its condition cannot be met.
     pub(crate) unmet: Option<SkipReason>,
-    /// Its correlation ID.
+    /// The step's correlation ID.
     pub(crate) correlation_id: Arc<str>,
     /// The outcomes that triggered it, from tasks whose runs it does not belong to.
     pub(crate) causes: BTreeMap<TaskId, StepOutcome>,

@@ -43,7 +43,7 @@ pub(crate) struct Start {
     occurrence: Occurrence,
     execution: ExecutionId,
     scheduled_at: Timestamp,
-    /// Its values and options, and the requesters that its cause does not imply.
+    /// The execution's values and options, and the requesters that its cause does not imply.
     binding: Option<Arc<ExecutionInputs>>,
     /// The task's next instant if it opens. A run counts against `max_runs`, and a skip does not.
     next_after_run: Option<Timestamp>,

@@ -122,7 +122,7 @@ impl ApplyContext<'_> {
             }
             let matched = listens.first_match(name, payload, at)?;
             if !is_listening {
-                // These formats have charged for the values, and that decides how far one command gets.
+                // Formats below 26 have charged for the values, and that decides how far one command gets.
                 self.charge(task.definition_for_values().map_or(0, |_| task.definition.size()));
             }
             return is_listening.then_some((matched, None));

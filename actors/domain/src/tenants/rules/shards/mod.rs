@@ -67,9 +67,9 @@ account! {
 pub struct RunningAttempt<'a> {
     /// The state that contains its execution and task.
     pub state: &'a ClusterState,
-    /// Its execution, whose tenant number and slot refer to `state`.
+    /// The attempt's execution, whose tenant number and slot refer to `state`.
     pub open: &'a Arc<Execution>,
-    /// Its grant.
+    /// The attempt's grant.
     pub grant: &'a Grant,
     /// The number of its tenant's hash chain in this cluster.
     pub tenant: TenantId,
