@@ -53,11 +53,11 @@ impl ApplyContext<'_> {
     pub(crate) fn old_run(
         &mut self,
         task: TaskId,
-        way: StartSource,
+        source: StartSource,
         values: &[Option<Sealed>],
     ) -> Result<Accepted, Rejection> {
         match values {
-            [parameters] if way == StartSource::Manual => self.old_run_one(task, parameters.as_ref()),
+            [parameters] if source == StartSource::Manual => self.old_run_one(task, parameters.as_ref()),
             _ => self.old_run_many(task, values),
         }
     }

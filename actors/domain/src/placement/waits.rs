@@ -26,7 +26,7 @@ pub enum WaitsFor {
     Minute(Timestamp),
     /// A free place under its task's concurrency limit.
     Task(u32),
-    /// The execution's target's breaker to close.
+    /// The breaker of the execution's target to close.
     Breaker(Arc<str>),
     /// More than the total capacity of a pool or limit.
     Impossible(ConcurrencyLimit, u32),

@@ -65,7 +65,7 @@ listed! {
         Quota = "quota reached",
         /// The tenant or the cluster is at its memory limit.
         Memory = "memory full",
-        /// The task has as many open executions as this way may give it.
+        /// The task has as many open executions as this source may give it.
         Backlog = "backlog full",
         /// The task has an open execution, and does not allow overlap.
         Overlap = "overlap",
@@ -97,7 +97,7 @@ listed! {
 }
 
 impl StartSource {
-    /// What a rule does to this way.
+    /// What a rule does to this source.
     #[must_use]
     #[rustfmt::skip]
     pub const fn effect(self, rule: Rule) -> Effect {

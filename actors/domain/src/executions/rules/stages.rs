@@ -94,11 +94,11 @@ impl ClusterState {
         let Some(open) = self.executions.get_mut(&id) else { return };
         let open = Arc::make_mut(open);
         self.accounts.queues.remove(open, &self.queue);
-        self.accounts.marked.remove(open);
+        self.accounts.job_index.remove(open);
         open.stage = stage;
         self.accounts.returned -= usize::from(open.options().is_returned);
         change(open);
-        self.accounts.marked.add(open);
+        self.accounts.job_index.add(open);
         self.accounts.queues.add(open, &self.queue);
         self.accounts.returned += usize::from(open.options().is_returned);
         match &open.stage {

@@ -288,7 +288,7 @@ pub enum GiveUpCause {
         /// The format version that added this variant.
         since: Since<23>,
     },
-    /// The execution's task's filter could not be evaluated for its event, so it had no attempt.
+    /// The task's filter could not be evaluated for the event, so the execution had no attempt.
     FilterFailed {
         /// The format version that added this variant.
         since: Since<26>,

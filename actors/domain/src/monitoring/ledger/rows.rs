@@ -159,8 +159,8 @@ pub(super) struct Rows {
 
 impl Rows {
     pub(super) fn len(&self) -> usize {
-        let marks = self.absent.len() + self.created.len() + self.problems.len();
-        self.tasks.len() + self.blocks.len() + self.waits.len() + marks
+        let flags = self.absent.len() + self.created.len() + self.problems.len();
+        self.tasks.len() + self.blocks.len() + self.waits.len() + flags
     }
 
     pub(super) fn cached_tasks(&self) -> impl Iterator<Item = (TaskId, &TaskRow)> {

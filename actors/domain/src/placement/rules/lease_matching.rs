@@ -33,7 +33,7 @@ const LAST_DRAIN: Span = Span::minutes(1);
 
 /// Why a job is indexed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Mark {
+enum IndexKey {
     /// It runs alone, leased from this queue by this worker.
     Alone(Arc<str>, u64),
     /// It waits outside this queue, with this turn.
@@ -44,52 +44,57 @@ enum Mark {
 
 /// The few jobs that need a particular worker. It is derived from the open executions.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MarkedJobs(BTreeSet<(TenantId, Mark, ExecutionId)>);
+pub(crate) struct JobIndex(BTreeSet<(TenantId, IndexKey, ExecutionId)>);
 
-impl MarkedJobs {
+impl JobIndex {
     pub(crate) fn add(&mut self, open: &Execution) {
-        for mark in marks(open).into_iter().flatten() {
-            self.0.insert((open.tenant, mark, open.id));
+        for key in index_keys(open).into_iter().flatten() {
+            self.0.insert((open.tenant, key, open.id));
         }
     }
 
     pub(crate) fn remove(&mut self, open: &Execution) {
-        for mark in marks(open).into_iter().flatten() {
-            let was_marked = self.0.remove(&(open.tenant, mark, open.id));
-            debug_assert!(was_marked, "a job is unmarked before it changes");
+        for key in index_keys(open).into_iter().flatten() {
+            let was_indexed = self.0.remove(&(open.tenant, key, open.id));
+            debug_assert!(was_indexed, "a job leaves the index before it changes");
         }
     }
 
-    fn between(&self, tenant: TenantId, first: Mark, last: Mark) -> impl Iterator<Item = ExecutionId> {
+    fn between(
+        &self,
+        tenant: TenantId,
+        first: IndexKey,
+        last: IndexKey,
+    ) -> impl Iterator<Item = ExecutionId> {
         self.0.range((tenant, first, ExecutionId(0))..=(tenant, last, ExecutionId(u128::MAX))).map(|it| it.2)
     }
 
     fn alone(&self, tenant: TenantId, queue: &Arc<str>) -> impl Iterator<Item = ExecutionId> {
-        self.between(tenant, Mark::Alone(queue.clone(), 0), Mark::Alone(queue.clone(), u64::MAX))
+        self.between(tenant, IndexKey::Alone(queue.clone(), 0), IndexKey::Alone(queue.clone(), u64::MAX))
     }
 
-    fn has(&self, tenant: TenantId, mark: Mark) -> bool {
-        self.between(tenant, mark.clone(), mark).next().is_some()
+    fn has(&self, tenant: TenantId, key: IndexKey) -> bool {
+        self.between(tenant, key.clone(), key).next().is_some()
     }
 }
 
-fn marks(open: &Execution) -> [Option<Mark>; 2] {
+fn index_keys(open: &Execution) -> [Option<IndexKey>; 2] {
     let Requirement::Queue(queue) = &open.rules.requirement else { return [None, None] };
     let options = open.options();
     let is_suspect = open.losses >= ISOLATING_LOSSES;
 
     let place = match open.stage {
         Stage::Running(_) if is_suspect => {
-            worker_of(open).map(|it| Mark::Alone(queue.clone(), worker_digest(it)))
+            worker_of(open).map(|it| IndexKey::Alone(queue.clone(), worker_digest(it)))
         }
         // A step of a rollout may be waiting for its host instead.
         Stage::Retrying { .. } if options.is_returned && options.rollout_host.is_none() => {
-            (is_suspect || options.hand_backs.is_some()).then(|| Mark::Aside(queue.clone(), open.turn))
+            (is_suspect || options.hand_backs.is_some()).then(|| IndexKey::Aside(queue.clone(), open.turn))
         }
         _ => None,
     };
     let is_declined = options.hand_backs.as_ref().is_some_and(|it| it.is_declined);
-    [place, is_declined.then_some(Mark::Declined(open.task))]
+    [place, is_declined.then_some(IndexKey::Declined(open.task))]
 }
 
 pub(crate) fn worker_of(open: &Execution) -> Option<&Arc<str>> {
@@ -129,12 +134,16 @@ impl ClusterState {
     /// Whether a task has open jobs that workers kept handing back.
     #[must_use]
     pub fn has_declined_jobs(&self, tenant: TenantId, task: TaskId) -> bool {
-        self.accounts.marked.has(tenant, Mark::Declined(task))
+        self.accounts.job_index.has(tenant, IndexKey::Declined(task))
     }
 
     /// The open jobs of a tenant that workers kept handing back.
     pub fn declined_jobs(&self, tenant: TenantId) -> impl Iterator<Item = ExecutionId> {
-        self.accounts.marked.between(tenant, Mark::Declined(TaskId(0)), Mark::Declined(TaskId(u128::MAX)))
+        self.accounts.job_index.between(
+            tenant,
+            IndexKey::Declined(TaskId(0)),
+            IndexKey::Declined(TaskId(u128::MAX)),
+        )
     }
 
     /// Whether a worker gets nothing now, because it runs a job alone or drains for one.
@@ -157,7 +166,7 @@ impl ClusterState {
     pub fn unavailable_workers(&self, tenant: TenantId, queue: &Arc<str>) -> usize {
         match self.next_suspect(tenant, queue) {
             Some(_) => self.leased.len(),
-            None => self.accounts.marked.alone(tenant, queue).count(),
+            None => self.accounts.job_index.alone(tenant, queue).count(),
         }
     }
 
@@ -167,11 +176,11 @@ impl ClusterState {
 
     /// Whether a worker holds a job that runs alone.
     pub(crate) fn is_reserved(&self, tenant: TenantId, queue: &Arc<str>, worker: &str) -> bool {
-        let marked = &self.accounts.marked;
-        !marked.0.is_empty()
+        let index = &self.accounts.job_index;
+        !index.0.is_empty()
             && self.supports(Capability::LeaseRules)
             && !Bug::SharedSuspect.is_planted()
-            && marked.has(tenant, Mark::Alone(queue.clone(), worker_digest(worker)))
+            && index.has(tenant, IndexKey::Alone(queue.clone(), worker_digest(worker)))
     }
 
     /// Reads every lease, so it is called only for jobs that run alone.
@@ -213,7 +222,7 @@ impl ClusterState {
         }
 
         // A worker that runs one job alone is idle afterwards, and takes the next.
-        let has_taker = self.accounts.marked.alone(open.tenant, queue).next().is_some();
+        let has_taker = self.accounts.job_index.alone(open.tenant, queue).next().is_some();
         if now.since(newest) < DRAIN && !has_taker { Isolation::Drain } else { Isolation::SetAside }
     }
 
@@ -225,16 +234,19 @@ impl ClusterState {
         worker: &str,
         most: usize,
     ) -> Vec<Arc<Execution>> {
-        let marked = &self.accounts.marked;
+        let index = &self.accounts.job_index;
         let mut offers = Vec::new();
-        if marked.0.is_empty() || Bug::WithheldOffer.is_planted() {
+        if index.0.is_empty() || Bug::WithheldOffer.is_planted() {
             return offers;
         }
 
         let digest = worker_digest(worker);
         let is_idle = LazyCell::new(|| self.load(tenant, queue, worker).newest.is_none());
-        let aside =
-            marked.between(tenant, Mark::Aside(queue.clone(), 0), Mark::Aside(queue.clone(), u64::MAX));
+        let aside = index.between(
+            tenant,
+            IndexKey::Aside(queue.clone(), 0),
+            IndexKey::Aside(queue.clone(), u64::MAX),
+        );
         // A job gets a new turn whenever its delay passes, so the first ones do not hide the others for long.
         for id in aside.take(LEASES_PER_COMMAND_MAX) {
             let Some(open) = self.executions.get(&id).filter(|_| offers.len() < most) else { break };

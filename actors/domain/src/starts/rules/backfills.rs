@@ -135,7 +135,7 @@ impl CatchUps {
         self.fences.extend(transfer.entries(&source.fences));
     }
 
-    fn way_of(&self, tenant: TenantId, backfill: CommandId) -> StartSource {
+    fn source_of(&self, tenant: TenantId, backfill: CommandId) -> StartSource {
         if self.running.contains(&(tenant, backfill)) { StartSource::CatchUp } else { StartSource::Backfill }
     }
 }
@@ -205,7 +205,7 @@ impl ClusterState {
     fn is_deferred(&self, id: CommandId, backfill: &Backfill) -> bool {
         let task =
             self.tasks.get(backfill.slot).filter(|_| self.has_start_rules() && !backfill.left.is_empty());
-        task.is_some_and(|task| self.deferral(task, self.catch_ups.way_of(backfill.tenant, id)).is_some())
+        task.is_some_and(|task| self.deferral(task, self.catch_ups.source_of(backfill.tenant, id)).is_some())
     }
 
     pub(crate) fn evolve_backfill(&mut self, record: &Record) {
@@ -300,7 +300,7 @@ impl ApplyContext<'_> {
 
     pub(crate) fn backfill(
         &mut self,
-        way: StartSource,
+        source: StartSource,
         task: TaskId,
         instants: &[Timestamp],
         concurrency: u32,
@@ -332,7 +332,7 @@ impl ApplyContext<'_> {
 
         let instants = instants.to_vec();
         self.record(self.tenant, Event::BackfillStarted { slot, task, backfill, instants, concurrency });
-        if way == StartSource::CatchUp {
+        if source == StartSource::CatchUp {
             self.record(self.tenant, StartEvent::CatchUp(task, backfill).into());
         }
         if *values != BackfillValues::default() {
@@ -397,7 +397,12 @@ impl ApplyContext<'_> {
                     else {
                         return;
                     };
-                    self.decide_backfilled(current, self.replica.catch_ups.way_of(tenant, id), id, *instant)
+                    self.decide_backfilled(
+                        current,
+                        self.replica.catch_ups.source_of(tenant, id),
+                        id,
+                        *instant,
+                    )
                 }
                 None if open == 0 => vec![Event::BackfillEnded { task, backfill: id, left_out: 0 }],
                 Some(_) | None => return,

@@ -16,7 +16,7 @@ use super::ClusterState;
 use crate::base::identifier::{TaskId, TenantId};
 use crate::encoding::capability::Capability;
 use crate::executions::state::Execution;
-use crate::placement::rules::lease_matching::MarkedJobs;
+use crate::placement::rules::lease_matching::JobIndex;
 use crate::placement::rules::queue_counts::QueueCounts;
 use crate::state::footprint::{Account, Tally, account, require_flat};
 use crate::tasks::sealed::Sealed;
@@ -50,7 +50,7 @@ pub(crate) struct Accounts {
     pub(crate) queues: QueueCounts,
     /// The number of jobs that were handed back, and are not in the queue again yet.
     pub(crate) returned: usize,
-    pub(crate) marked: MarkedJobs,
+    pub(crate) job_index: JobIndex,
     /// How many executions share a definition, by its task, version and size. It outlives a change of its task.
     pub(crate) definitions: BTreeMap<(TenantId, TaskId, u32, usize), usize>,
 }
@@ -66,20 +66,20 @@ account! {
             executions = "the account below format 25",
             definitions = "the account below format 25",
             queues = "counted with the queue's classes. Their traffic differs between nodes",
-            marked = "covered by the fixed cost of an execution";
+            job_index = "covered by the fixed cost of an execution";
     }
 }
 
 impl Accounts {
     pub(crate) fn opened(&mut self, open: &Execution) {
         self.old_opened(open);
-        self.marked.add(open);
+        self.job_index.add(open);
         self.returned += usize::from(open.options().is_returned);
     }
 
     pub(crate) fn closed(&mut self, open: &Execution) {
         self.old_closed(open);
-        self.marked.remove(open);
+        self.job_index.remove(open);
         self.returned -= usize::from(open.options().is_returned);
     }
 }

@@ -19,7 +19,6 @@ mod chain_properties;
 mod chain_runs;
 mod chain_skips;
 mod chains;
-mod changing;
 mod clock_corrections;
 #[cfg(target_os = "linux")]
 mod cost;
@@ -68,6 +67,7 @@ mod shards;
 mod snapshots;
 mod start_table;
 mod starts;
+mod task_batches;
 mod tenants;
 mod test_exemptions;
 mod test_histories;

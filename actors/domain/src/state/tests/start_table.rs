@@ -1,4 +1,4 @@
-//! Every way to start a task under every rule. A new way or rule does not compile until it is produced here.
+//! Every way to start a task under every rule. A new source or rule does not compile until it is produced here.
 
 use super::leases::{lease, queued};
 use super::starts::{calling, enforce, hold, plan_freeze, reopening, set_quota};
@@ -23,7 +23,7 @@ const DUE: i64 = 1_001_000;
 
 struct Case {
     world: World,
-    way: StartSource,
+    source: StartSource,
     target: Definition,
     /// The execution whose end or retry causes the start.
     cause: Option<Arc<Execution>>,
@@ -45,7 +45,7 @@ fn timers(keys: std::ops::Range<usize>, delay: u64) -> Request {
 
 impl Case {
     /// Does all that comes before the start.
-    fn new(way: StartSource, rule: Rule, overlap: Overlap) -> Self {
+    fn new(source: StartSource, rule: Rule, overlap: Overlap) -> Self {
         OPEN_MAX.set(usize::MAX);
         let mut world = World::with_worker(10);
         let mut target = Definition { trigger: Trigger::Manual, overlap, ..queued() };
@@ -54,7 +54,7 @@ impl Case {
         }
 
         let instants = vec![Timestamp(1), Timestamp(2)];
-        let preparation = match way {
+        let preparation = match source {
             StartSource::Manual | StartSource::Bulk => None,
             StartSource::Schedule => {
                 target.trigger = definition().trigger;
@@ -87,17 +87,17 @@ impl Case {
                 .into(),
             ),
         };
-        world.create(TASK.0, &target, (way == StartSource::Schedule).then_some(DUE));
-        if way == StartSource::Call {
+        world.create(TASK.0, &target, (source == StartSource::Schedule).then_some(DUE));
+        if source == StartSource::Call {
             world.create(OTHER.0, &calling(TASK, 2), None);
         }
 
         preparation.into_iter().for_each(|request| _ = world.client(request).expect("prepared"));
         let cause = world.open().into_iter().find(|open| !open.rules.is_workflow());
-        if let Some(open) = cause.as_ref().filter(|_| way == StartSource::Retry) {
+        if let Some(open) = cause.as_ref().filter(|_| source == StartSource::Retry) {
             world.client(Request::CancelExecution { execution: open.id }).expect("cancelled");
         }
-        Self { world, way, target, cause }
+        Self { world, source, target, cause }
     }
 
     fn accept(&mut self, request: Request) {
@@ -137,18 +137,18 @@ impl Case {
     }
 
     fn fill(&mut self) {
-        if self.way == StartSource::Schedule {
+        if self.source == StartSource::Schedule {
             return (0..OPEN_EXECUTIONS_PER_TASK_MAX)
                 .for_each(|_| self.accept(Request::RunTask { task: TASK }));
         }
-        if self.way == StartSource::Timer {
+        if self.source == StartSource::Timer {
             for first in (1..=OPEN_PER_TASK_MAX).step_by(500) {
                 self.accept(timers(first..first + 500, 0));
                 self.fire_timers().expect("fired");
             }
         }
         self.accept(many(2));
-        let is_ending = matches!(self.way, StartSource::Backfill | StartSource::CatchUp);
+        let is_ending = matches!(self.source, StartSource::Backfill | StartSource::CatchUp);
         OPEN_MAX.set(self.world.replica.open_count(self.world.task(TASK)) - usize::from(is_ending));
     }
 
@@ -174,7 +174,7 @@ impl Case {
         self.world.now = DUE;
         let world = &mut self.world;
         let cause = || self.cause.as_ref().expect("prepared");
-        match self.way {
+        match self.source {
             StartSource::Schedule => {
                 let task = world.task(TASK);
                 let timetable = world.timetable(TASK, &self.target);
@@ -213,7 +213,7 @@ impl Case {
 
         let Some(&first) = opened.first() else {
             let has_timer = world.replica.pending_timers(world.tenant(), TASK).is_some();
-            return Some(match self.way {
+            return Some(match self.source {
                 _ if events().any(|event| matches!(event, Event::TaskSkipped { task: TASK, .. })) => {
                     Effect::Skip
                 }
@@ -227,7 +227,7 @@ impl Case {
                 _ => return None,
             });
         };
-        if self.way == StartSource::Call && opened.len() == 1 {
+        if self.source == StartSource::Call && opened.len() == 1 {
             return Some(Effect::Throttle);
         }
 
@@ -247,40 +247,41 @@ impl Case {
 }
 
 /// The effect of a rule. Whatever it postpones must run once the rule is lifted, also after a snapshot.
-fn observe(way: StartSource, rule: Rule, overlap: Overlap) -> Effect {
-    let mut case = Case::new(way, rule, overlap);
+fn observe(source: StartSource, rule: Rule, overlap: Overlap) -> Effect {
+    let mut case = Case::new(source, rule, overlap);
     case.impose(rule);
     let position = case.world.records.len();
     let outcome = case.start();
     let effect = case.effect(position);
     if outcome.is_err() {
-        assert_eq!(effect, None, "a refused {way:?} has left a trace");
+        assert_eq!(effect, None, "a refused {source:?} has left a trace");
         return Effect::Refuse;
     }
 
-    let effect = effect.unwrap_or_else(|| panic!("{way:?} under {rule:?} has left no trace"));
+    let effect = effect.unwrap_or_else(|| panic!("{source:?} under {rule:?} has left no trace"));
     if matches!(effect, Effect::Wait | Effect::Defer | Effect::Throttle) {
         case.world.replica = restored(&case.world.replica);
         case.lift(rule);
-        assert_eq!(case.effect(position), Some(Effect::Open), "{way:?} after {rule:?}");
+        assert_eq!(case.effect(position), Some(Effect::Open), "{source:?} after {rule:?}");
     }
     effect
 }
 
 #[test]
 fn every_rule_does_to_every_way_what_the_table_says() {
-    for &way in StartSource::ALL {
+    for &source in StartSource::ALL {
         for &rule in Rule::ALL {
             let effect = match rule {
-                Rule::Overlap => match [Overlap::Skip, Overlap::QueueAll].map(|it| observe(way, rule, it)) {
+                Rule::Overlap => match [Overlap::Skip, Overlap::QueueAll].map(|it| observe(source, rule, it))
+                {
                     [Effect::Skip, Effect::Wait] => Effect::Policy,
                     [one, other] if one == other => one,
-                    other => panic!("{way:?}: {other:?}"),
+                    other => panic!("{source:?}: {other:?}"),
                 },
-                Rule::Backlog if way == StartSource::Schedule => observe(way, rule, Overlap::QueueAll),
-                _ => observe(way, rule, Overlap::Allow),
+                Rule::Backlog if source == StartSource::Schedule => observe(source, rule, Overlap::QueueAll),
+                _ => observe(source, rule, Overlap::Allow),
             };
-            assert_eq!(effect, way.effect(rule), "{way:?} under {rule:?}");
+            assert_eq!(effect, source.effect(rule), "{source:?} under {rule:?}");
         }
     }
 }
@@ -291,7 +292,8 @@ fn the_manual_prints_the_table() {
         format!("| {first} | {} |\n", Vec::from_iter(Rule::ALL.iter().map(|rule| cell(*rule))).join(" | "))
     };
     let mut table = row("way", &Rule::name) + &row("---", &|_| "---");
-    table.extend(StartSource::ALL.iter().map(|way| row(way.name(), &|rule| way.effect(rule).name())));
+    table
+        .extend(StartSource::ALL.iter().map(|source| row(source.name(), &|rule| source.effect(rule).name())));
     assert!(
         include_str!("../../../../../docs/reference/starts.md").contains(&table),
         "starts.md must have:\n{table}"

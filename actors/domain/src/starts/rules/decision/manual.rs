@@ -30,8 +30,8 @@ impl ApplyContext<'_> {
         match request {
             StartRequest::Run { task, jobs, override_reason } => {
                 self.overriding(override_reason.as_ref(), &|step| {
-                    let way = if jobs.len() == 1 { StartSource::Manual } else { StartSource::Bulk };
-                    let started = step.start_jobs(*task, way, jobs)?;
+                    let source = if jobs.len() == 1 { StartSource::Manual } else { StartSource::Bulk };
+                    let started = step.start_jobs(*task, source, jobs)?;
                     Ok(Accepted::Started(started, Since))
                 })
             }
@@ -61,13 +61,18 @@ impl ApplyContext<'_> {
     }
 
     /// Starts jobs without options. The response names the first.
-    pub(crate) fn run(&mut self, task: TaskId, way: StartSource, values: &[Option<Sealed>]) -> StartResult {
+    pub(crate) fn run(
+        &mut self,
+        task: TaskId,
+        source: StartSource,
+        values: &[Option<Sealed>],
+    ) -> StartResult {
         if !self.replica.has_start_rules() {
-            return self.old_run(task, way, values);
+            return self.old_run(task, source, values);
         }
         let jobs: Vec<_> = values.iter().cloned().map(NewJob::new).collect();
         let execution =
-            self.start_jobs(task, way, &jobs)?.first().ok_or(Rejection::NoSuchExecution)?.execution;
+            self.start_jobs(task, source, &jobs)?.first().ok_or(Rejection::NoSuchExecution)?.execution;
         let status = self.replica.executions.get(&execution).map_or(Status::Skipped, |open| open.status());
         Ok(Accepted::Execution { execution, status })
     }
@@ -76,13 +81,13 @@ impl ApplyContext<'_> {
     fn start_jobs(
         &mut self,
         id: TaskId,
-        way: StartSource,
+        source: StartSource,
         jobs: &[NewJob],
     ) -> Result<Vec<StartedJob>, Rejection> {
         let task = self.own_task(id)?;
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let budget = self.replica.start_budget(task);
-        if way == StartSource::Bulk {
+        if source == StartSource::Bulk {
             let starts_max = if task.takes_jobs() && !task.is_metered() { STARTS_PER_COMMAND_MAX } else { 0 };
             check_limit("bulk starts of this task in one request", jobs.len().max(1), starts_max)?;
             self.check_defaults(
@@ -101,7 +106,7 @@ impl ApplyContext<'_> {
 
         let slot = task.slot;
         let joins = self.find_joins(task, command, jobs).and_then(|joins| {
-            self.check_start(task, way, jobs.len() - joins.len())?;
+            self.check_start(task, source, jobs.len() - joins.len())?;
             Ok(joins)
         });
         // Comparing the values of keyed jobs costs as much as starting them, even if none starts.
@@ -120,7 +125,7 @@ impl ApplyContext<'_> {
                     self.record(self.tenant, Event::TaskOccurrenceChanged { slot, task: id, at, change });
                 }
                 let task = self.replica.tasks.get(slot).ok_or(Rejection::NoSuchTask)?;
-                let start = start_of(job, way, task, job_occurrence(command, position), self.at);
+                let start = start_of(job, source, task, job_occurrence(command, position), self.at);
                 let execution = start.execution;
                 self.record_start(self.tenant, budget, self.place(task, start).into_events());
                 execution
@@ -249,11 +254,11 @@ impl ApplyContext<'_> {
     }
 }
 
-fn start_of(job: &NewJob, way: StartSource, task: &Task, occurrence: Occurrence, at: Timestamp) -> Start {
-    let mut start = Start::new(way, task, occurrence, at);
+fn start_of(job: &NewJob, source: StartSource, task: &Task, occurrence: Occurrence, at: Timestamp) -> Start {
+    let mut start = Start::new(source, task, occurrence, at);
     if let (Some(instant), Occurrence::Manual(backfill)) = (job.scheduled_at.map(|it| it.min(at)), occurrence)
     {
-        start = Start::new(way, task, Occurrence::Backfill { backfill, instant }, instant);
+        start = Start::new(source, task, Occurrence::Backfill { backfill, instant }, instant);
         start.binding_mut().options.change(|options| options.is_catch_up = true);
     }
     if let Some(original) = job.replaces {

@@ -1,4 +1,4 @@
-//! The one place that decides whether an execution of a task opens. Each [way](StartSource) builds a [`Start`], and the
+//! The one place that decides whether an execution of a task opens. Each [source](StartSource) builds a [`Start`], and the
 //! [table](StartSource::effect) says what each rule does to it.
 //!
 //! Invariant: a start that is not refused becomes an execution, is recorded as skipped, or stays pending.
@@ -10,8 +10,8 @@ mod holds;
 mod keys;
 mod manual;
 mod obstacles;
+mod sources;
 mod turns;
-mod ways;
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ thread_local! {
 
 /// A request to open an execution.
 pub(crate) struct Start {
-    way: StartSource,
+    source: StartSource,
     occurrence: Occurrence,
     execution: ExecutionId,
     scheduled_at: Timestamp,
@@ -71,13 +71,13 @@ impl Decision {
 
 impl Start {
     pub(crate) fn new(
-        way: StartSource,
+        source: StartSource,
         task: &Task,
         occurrence: Occurrence,
         scheduled_at: Timestamp,
     ) -> Self {
         Self {
-            way,
+            source,
             occurrence,
             execution: ExecutionId::of(task.id, occurrence, scheduled_at),
             scheduled_at,
@@ -131,7 +131,7 @@ impl Start {
 
 impl ApplyContext<'_> {
     pub(crate) fn decide_start(&self, task: &Task, start: Start) -> Decision {
-        match self.replica.obstacle(task, start.way, 1, self.override_reason.is_some()) {
+        match self.replica.obstacle(task, start.source, 1, self.override_reason.is_some()) {
             None => self.place(task, start),
 
             // Its request was accepted before the rule applied, so it is too late to refuse it.
@@ -143,8 +143,13 @@ impl ApplyContext<'_> {
     }
 
     /// Rejects a request for so many executions, before any of them is recorded.
-    pub(crate) fn check_start(&self, task: &Task, way: StartSource, count: usize) -> Result<(), Rejection> {
-        match self.replica.obstacle(task, way, count, self.override_reason.is_some()) {
+    pub(crate) fn check_start(
+        &self,
+        task: &Task,
+        source: StartSource,
+        count: usize,
+    ) -> Result<(), Rejection> {
+        match self.replica.obstacle(task, source, count, self.override_reason.is_some()) {
             Some((_, obstacle)) => Err(obstacle.rejection(task, self.at)),
             None => Ok(()),
         }
@@ -177,9 +182,9 @@ impl ClusterState {
         self.supports(Capability::StartRules)
     }
 
-    /// Why the starts of a way that defers them stay pending now.
-    pub(crate) fn deferral(&self, task: &Task, way: StartSource) -> Option<&'static str> {
-        self.obstacle(task, way, 1, false).map(|(_, obstacle)| Obstacle::explanation(&obstacle))
+    /// Why the starts of a source that defers them stay pending now.
+    pub(crate) fn deferral(&self, task: &Task, source: StartSource) -> Option<&'static str> {
+        self.obstacle(task, source, 1, false).map(|(_, obstacle)| Obstacle::explanation(&obstacle))
     }
 
     pub(crate) fn evolve_start(&mut self, record: &Record, event: &StartEvent) {

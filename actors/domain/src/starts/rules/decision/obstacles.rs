@@ -72,12 +72,12 @@ impl ClusterState {
     pub(super) fn obstacle(
         &self,
         task: &Task,
-        way: StartSource,
+        source: StartSource,
         count: usize,
         overrides: bool,
     ) -> Option<(Effect, Obstacle)> {
         for &rule in Rule::ALL {
-            let effect = way.effect(rule);
+            let effect = source.effect(rule);
             if !matches!(effect, Effect::Defer | Effect::Skip | Effect::Refuse) {
                 continue;
             }
@@ -96,8 +96,8 @@ impl ClusterState {
                 Rule::Quota if count > 0 => {
                     self.check_open_quota(task.tenant, count).err().map(|it| Obstacle::Quota(Box::new(it)))
                 }
-                Rule::Memory => self.memory_obstacle(task, way),
-                Rule::Backlog if count > 0 => self.backlog_obstacle(task, way, count),
+                Rule::Memory => self.memory_obstacle(task, source),
+                Rule::Backlog if count > 0 => self.backlog_obstacle(task, source, count),
                 // Overlap depends on the other executions, and is decided in `turns`.
                 Rule::Hold | Rule::Owner | Rule::Calendar | Rule::Quota | Rule::Backlog | Rule::Overlap => {
                     None
@@ -111,9 +111,9 @@ impl ClusterState {
     }
 
     /// One-off tasks, events and timers were accepted earlier, so they may exceed the limit.
-    fn memory_obstacle(&self, task: &Task, way: StartSource) -> Option<Obstacle> {
+    fn memory_obstacle(&self, task: &Task, source: StartSource) -> Option<Obstacle> {
         let pressure = self.full_account(Some(task.tenant))?;
-        let applies = match way {
+        let applies = match source {
             StartSource::Schedule => !matches!(task.rules.timing, Timing::Once { .. }),
             StartSource::Event => self.is_overdrawn(task.tenant),
             StartSource::Timer => {
@@ -124,14 +124,14 @@ impl ClusterState {
         applies.then_some(Obstacle::Memory(pressure))
     }
 
-    /// A way whose work would be lost may fill the backlog of any task. The others only fill it with jobs.
-    fn backlog_obstacle(&self, task: &Task, way: StartSource, count: usize) -> Option<Obstacle> {
-        let (listed, listed_max) = match way {
+    /// A source whose work would be lost may fill the backlog of any task. The others only fill it with jobs.
+    fn backlog_obstacle(&self, task: &Task, source: StartSource, count: usize) -> Option<Obstacle> {
+        let (listed, listed_max) = match source {
             StartSource::Timer => (self.timers.open_count(task), crate::timers::OPEN_PER_TASK_MAX),
             _ => (task.activity.open.len(), OPEN_EXECUTIONS_PER_TASK_MAX),
         };
         let has_room = listed + count <= listed_max;
-        let uses_backlog = match way {
+        let uses_backlog = match source {
             StartSource::Schedule => false,
             StartSource::Manual | StartSource::Bulk => task.takes_jobs(),
             StartSource::Timer => {

@@ -31,8 +31,8 @@ impl ApplyContext<'_> {
             Ok(must_wait) => must_wait,
             Err(_)
                 if Bug::UnrecordedSkip.is_planted()
-                    && start.way != StartSource::Schedule
-                    && start.way != StartSource::Chain =>
+                    && start.source != StartSource::Schedule
+                    && start.source != StartSource::Chain =>
             {
                 return Decision::Wait;
             }
@@ -40,7 +40,7 @@ impl ApplyContext<'_> {
         };
 
         let listed = task.activity.open.len();
-        let is_backlog = match start.way {
+        let is_backlog = match start.source {
             StartSource::Schedule | StartSource::Backfill | StartSource::CatchUp => false,
             StartSource::Timer => self.replica.timers.open_count(task) >= crate::timers::OPEN_PER_TASK_MAX,
             _ if task.takes_jobs() => listed >= LISTED_JOBS_MAX,
@@ -78,7 +78,7 @@ impl ApplyContext<'_> {
         }
 
         let chains = &self.replica.chains;
-        match start.way.effect(Rule::Overlap) {
+        match start.source.effect(Rule::Overlap) {
             Effect::Open => return Ok(options.is_exclusive),
             Effect::Policy
                 if !chains.is_backfill_step(start.occurrence) && !chains.is_dated(start.occurrence) => {}
@@ -95,7 +95,7 @@ impl ApplyContext<'_> {
         let will_park = self.replica.hold_on_task(task, overrides).is_some();
         let is_exempt = |other: &&Execution| {
             matches!(other.occurrence, Occurrence::Backfill { .. })
-                || start.way == StartSource::Chain && chains.is_backfill_step(other.occurrence)
+                || start.source == StartSource::Chain && chains.is_backfill_step(other.occurrence)
                 || overrides && self.replica.is_frozen(task, other)
                 || will_park && other.has_begun()
         };

@@ -43,9 +43,9 @@ impl ApplyContext<'_> {
         else {
             return events;
         };
-        let way = StartSource::Schedule;
+        let source = StartSource::Schedule;
         let start = Start {
-            way,
+            source,
             occurrence,
             execution,
             scheduled_at,
@@ -172,7 +172,7 @@ impl ApplyContext<'_> {
     pub(crate) fn decide_backfilled(
         &self,
         task: &Task,
-        way: StartSource,
+        source: StartSource,
         backfill: CommandId,
         instant: Timestamp,
     ) -> Vec<Event> {
@@ -180,13 +180,13 @@ impl ApplyContext<'_> {
             return vec![task.old_backfill_start(backfill, instant)];
         }
 
-        let mut start = Start::new(way, task, Occurrence::Backfill { backfill, instant }, instant);
+        let mut start = Start::new(source, task, Occurrence::Backfill { backfill, instant }, instant);
         let running = self.replica.backfills.get(&backfill);
         if let Some(values) = running.and_then(Backfill::next_values) {
             start.binding_mut().parameters = Some(values);
         }
         running.map(Backfill::next_role).unwrap_or_default().store(&mut start.binding);
-        if way == StartSource::CatchUp {
+        if source == StartSource::CatchUp {
             start.binding_mut().options.change(|options| options.is_catch_up = true);
         }
         if task.definition.may_use(Capability::Scripts)
