@@ -198,14 +198,7 @@ impl RestoreCommand {
         let target = RestoreTarget { foundation, storage, files, address: &address };
         let mut rewound = Rewound::default();
         let inspect = |state: &ClusterState| {
-            if !state.supports(Capability::TokenOffset) {
-                note(&format!(
-                    "warning: storage.format is below {}, so fencing tokens go back to those of the backup, \
-                     attempts on hosts do not wait for the old ones, and output and artifacts are not restored",
-                    Capability::TokenOffset.since()
-                ));
-            }
-            if state.supports(Capability::TokenOffset) && state.agents().iter().len() > 0 {
+            if state.agents().iter().len() > 0 {
                 note(
                     "note: work that several hosts could run is held for its `lost_after` (10 minutes by default), \
                      because a host that this backup does not know may still run an earlier attempt",

@@ -48,8 +48,7 @@ impl StorageCommand {
             None => master_key_of(&data).map_err(locked)?,
             named => named,
         };
-        let keys =
-            keys_of_node(&data, (&vault, origin.as_deref()), true, Arc::new(RandomBits)).map_err(locked)?;
+        let keys = keys_of_node(&data, (&vault, origin.as_deref()), Arc::new(RandomBits)).map_err(locked)?;
         let keys = keys.ok_or_else(|| Failure::stopped("there is no master key").advise(ADVICE))?;
         runtime()?.block_on(encrypt_at_rest(directory, &keys)).map_err(|error| Failure::caused_by(&error))?;
         screen.text(&format!("everything in {} is encrypted\n", data.display()))

@@ -6,7 +6,6 @@ use std::time::{Duration, SystemTime};
 
 use escapement_actors::concurrency;
 use escapement_actors::ports::Entropy;
-use escapement_domain::encoding::capability::Capability;
 use escapement_node::assembly::Node;
 use escapement_security::{DataKeys, Keys, Vault};
 use escapement_store::{EncryptionError, keys_of_node};
@@ -20,8 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Called with the file or URL when the token verification keys change.
 pub(super) type OnKeysChanged = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// The data encryption keys for this directory, or `None` without a master key. New data stay unencrypted
-/// while the format version is held back, because the previous release could not read them.
+/// The data encryption keys for this directory, or `None` without a master key.
 pub(crate) fn data_keys(
     config: &Config,
     data: &Path,
@@ -29,8 +27,7 @@ pub(crate) fn data_keys(
     entropy: Arc<dyn Entropy>,
 ) -> Result<Option<DataKeys>, EncryptionError> {
     let origin = config.master_key.as_ref().and_then(MasterKeySource::path);
-    let encrypts = Capability::Encryption.is_in(config.storage.format);
-    keys_of_node(data, (vault, origin), encrypts, entropy)
+    keys_of_node(data, (vault, origin), entropy)
 }
 
 /// Keeps the keys up to date from their `source` while the node runs. Keys from a URL are also cached in

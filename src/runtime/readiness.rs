@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use escapement_domain::base::identifier::TenantId;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::hosts::node_host;
 use escapement_domain::state::ClusterState;
 use escapement_node::assembly::Node;
@@ -34,11 +33,8 @@ pub(super) fn registration(node: &Node, config: &NodeConfig) -> LocalBoxFuture<'
         }
 
         let host = (TenantId::CLUSTER, node_host(id));
-        let lacks_host =
-            |state: &ClusterState| state.supports(Capability::Agents) && state.agents().get(&host).is_none();
-        let lacks_memory = |state: &ClusterState| {
-            state.supports(Capability::MemoryLimits) && !state.node_memory().contains_key(&id)
-        };
+        let lacks_host = |state: &ClusterState| state.agents().get(&host).is_none();
+        let lacks_memory = |state: &ClusterState| !state.node_memory().contains_key(&id);
         let optional = async {
             format_adopted.await;
             while is_host && machine.read(lacks_host) || machine.read(lacks_memory) {

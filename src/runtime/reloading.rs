@@ -15,7 +15,6 @@ use std::sync::{Arc, OnceLock, Weak};
 use escapement_actors::concurrency;
 use escapement_agent::HostSettings;
 use escapement_domain::placement::configuration::Settings;
-use escapement_domain::state::ClusterState;
 use escapement_http::ServerControl;
 use escapement_node::assembly::Node;
 use escapement_security::{DataKeys, Keys};
@@ -27,7 +26,7 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use self::changes::{Changes, Loaded, ReloadCapabilities};
+use self::changes::{Changes, Loaded};
 use self::components::Components;
 use super::certificates::Certificates;
 use super::environment::{find_warnings, warnings};
@@ -110,7 +109,6 @@ impl Reloader {
         let components = Arc::new(Components {
             node_config: self.node_config.clone(),
             service: node.service.clone(),
-            machine: node.machine.clone(),
             dispatcher: node.dispatcher.clone(),
             data_keys: self.data_keys.clone(),
             sender,
@@ -145,11 +143,7 @@ impl Reloader {
     /// Applies the file, and returns the keys that took effect.
     fn apply_file(&self, state: &mut State, components: &Components) -> Result<Vec<String>, String> {
         let found = Loaded::new(Config::load(&self.path).map_err(|error| error.to_string())?);
-        let abilities = ReloadCapabilities {
-            capacity: components.machine.read(ClusterState::can_reconfigure_workers),
-            cors: components.server.has_cors(),
-        };
-        let mut changes = Changes::between(&state.loaded, &found, abilities);
+        let mut changes = Changes::between(&state.loaded, &found, components.server.has_cors());
         if has_users(&changes.next.config) {
             // The executor checks that each user can reach the working directories.
             modes::set_traversable(&self.node_config.data, true);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::agents::fleet;
 use crate::harness::api::{Api, items, text};
@@ -11,7 +11,6 @@ use crate::harness::definitions::await_status;
 use crate::harness::development::Development;
 use crate::harness::program::{command, escapement, run_cli, run_to_completion};
 use crate::harness::wait::{eventually, until};
-use crate::owner_rights::upgrade;
 
 /// `release` calls `build` directly, and through two matrices.
 const JOBS: &str = r#"
@@ -191,38 +190,6 @@ fn retention_spares_a_call_while_its_caller_is_open() {
     assert_eq!(await_approval(&api), approval);
     approve(&api, &run);
     until("the call is pruned", || is_pruned(&text(&approval["artifacts"][0], "execution_id")));
-}
-
-#[test]
-fn a_decision_of_format_23_is_still_proved_and_its_task_runs_without_a_lost_file() {
-    let jobs = r#"
-tasks:
-- {name: build, action: {type: process, shell: "echo built > app", artifacts: [app]}}
-- name: release
-  steps:
-    build: {call: {task: build}}
-    approve: {needs: [build], approval: {}}
-    deploy: {needs: [approve], action: {type: process, shell: "true"}}
-"#;
-    let mut development = Development::start_as(|mut command| {
-        command.env("ESCAPEMENT__STORAGE__FORMAT", "23");
-        command
-    });
-    let decided = approve(&development.api(), &release(&development.api(), jobs));
-    let api = upgrade(&mut development);
-    assert_eq!(proved_artifacts(&api, &decided), json!([]));
-
-    let run = start(&api, "release");
-    assert_eq!(steps(&await_approval(&api)["artifacts"]), ["build"]);
-    for entry in fs::read_dir(development.data().join("artifacts")).expect("a directory").flatten() {
-        let file = entry.path();
-        if file.is_file() && file.extension().is_none_or(|extension| extension != "index") {
-            fs::write(file, "").expect("emptied");
-        }
-    }
-    approve(&api, &run);
-    let logs = run_cli(&api, &["logs", &run], None).expect(0);
-    assert!(format!("{logs:?}").contains("`build/app` is unavailable and left out"), "{logs:?}");
 }
 
 #[test]

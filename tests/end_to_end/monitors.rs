@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, Reply, items, text};
-use crate::harness::cluster::{Cluster, Settings};
+use crate::harness::cluster::Cluster;
 use crate::harness::definitions::{await_count, await_status, event_log, executions, manual, noop, run};
 use crate::harness::development::Development;
 use crate::harness::external_worker::queued;
@@ -205,21 +205,13 @@ fn a_task_on_a_worker_queue_can_be_pinged() {
 }
 
 #[test]
-fn ping_urls_survive_an_upgrade_and_a_restore_with_a_new_signing_key_until_they_are_rotated() {
-    let variables = vec![("ESCAPEMENT__STORAGE__FORMAT", "16")];
-    let mut cluster = Cluster::start_with(1, Settings { variables, ..Settings::default() });
+fn ping_urls_survive_a_restore_with_a_new_signing_key_until_they_are_rotated() {
+    let mut cluster = Cluster::start(1);
     let api = cluster.any();
     let arguments = ["-o", "json", "task", "create", "old", "--pinged", "--every", "1h"];
     let task = text(&run_cli(&api, &arguments, None).expect(0).json(), "id");
     let signed = signed_path(&api, &task);
     assert_response(&api, &format!("{signed}/start"), (200, "OK\n"));
-    let stored = api.get(&format!("/api/scheduled-tasks/{task}"));
-    cluster.kill(1);
-    cluster.set_variables(&[]);
-    cluster.restart(1);
-    cluster.await_ready();
-    until("the keys are stored", || event_log(&api).iter().any(|event| event["type"] == "PingKeysIssued"));
-    assert_eq!(api.get(&format!("/api/scheduled-tasks/{task}")), stored);
     assert_eq!(monitor(&api, &task)["running"], 1);
     let (_, uuid) = create(&api, "new", &["--every", "1h"]);
     let slug = path_of(&text(&api.get("/api/ping-key"), "url")) + "/new";

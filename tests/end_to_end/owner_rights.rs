@@ -1,7 +1,5 @@
 //! Work runs with the rights of the task's owner, for as long as the owner has them.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, items, text};
@@ -10,7 +8,6 @@ use crate::harness::definitions::{await_status, call, manual, noop, replace, run
 use crate::harness::development::Development;
 use crate::harness::program::run_cli;
 use crate::harness::target::Target;
-use crate::harness::wait::until;
 
 /// Creates an API key; `limits` are further fields of the request.
 #[track_caller]
@@ -51,26 +48,6 @@ pub(crate) fn assert_fails(api: &Api, execution: &str, expected: &str) {
 #[track_caller]
 fn output(api: &Api, execution: &str) -> String {
     api.get(&format!("/api/executions/{execution}/logs")).to_string()
-}
-
-/// Starts a node that stores tasks like the release with format 14.
-pub(crate) fn on_format_14() -> Development {
-    Development::start_as(|mut command| {
-        command.env("ESCAPEMENT__STORAGE__FORMAT", "14");
-        command
-    })
-}
-
-/// Restarts the node without the pinned format, and waits until the newest one is adopted.
-pub(crate) fn upgrade(development: &mut Development) -> Api {
-    development.node.terminate(Duration::from_secs(30));
-    development.restart();
-    let admin = development.api();
-    until("the newest format is adopted", || {
-        let events = admin.all("/api/audit/events?tenant=%24cluster&limit=1000");
-        events.iter().any(|event| event["type"] == "FormatAdopted" && event["data"]["version"] != 14)
-    });
-    admin
 }
 
 fn put_event_notification(admin: &Api, name: &str) {
@@ -190,26 +167,6 @@ fn an_input_cannot_move_a_backup_out_of_its_directory() {
 }
 
 #[test]
-fn a_stored_report_keeps_the_rights_of_its_parameters_and_no_more() {
-    let mut development = on_format_14();
-    let admin = development.api();
-    put_event_notification(&admin, "office");
-    put_event_notification(&admin, "deploy");
-    let task = with_input(builtin("weekly", "report", json!({ "notification": "office" })), "");
-    let id = admin.create_id(&task);
-    let admin = upgrade(&mut development);
-    await_status(&admin, &publish(&admin, "weekly", json!({ "notification": "office" })), "succeeded");
-    assert_fails(
-        &admin,
-        &publish(&admin, "weekly", json!({ "notification": "deploy" })),
-        "notifications.manage",
-    );
-    assert_fails(&admin, &publish(&admin, "weekly", json!({ "compliance": true })), "audit.read");
-    replace(&admin, &id, &task);
-    await_status(&admin, &publish(&admin, "weekly", json!({ "compliance": true })), "succeeded");
-}
-
-#[test]
 fn nothing_is_retried_or_started_for_a_disabled_owner() {
     let cluster = Cluster::start(1);
     let target = Target::start();
@@ -230,19 +187,6 @@ fn nothing_is_retried_or_started_for_a_disabled_owner() {
     }
     assert!(run_cli(&admin, &["task", "explain", &signed], None).expect(0).out.contains("`edd` is disabled"));
     assert!(items(&admin.get(&format!("/api/executions?task_id={signed}"))).is_empty());
-    assert!(target.calls().is_empty());
-}
-
-#[test]
-fn no_token_is_issued_for_a_disabled_owner_while_an_older_format_is_pinned() {
-    let development = on_format_14();
-    let target = Target::start();
-    let admin = development.api();
-    let mut signed = call("signed", &manual(), &target.url("/ok"));
-    signed["action"]["headers"] = json!({ "Authorization": "Bearer {{id_token:https://billing.example}}" });
-    let task = key(&admin, "ci", "editor", json!({})).create_id(&signed);
-    admin.send("DELETE", "/api/api-keys/ci?stop_tasks=true", &[], None).expect(204);
-    assert_fails(&admin, &run(&admin, &task), "disabled or revoked");
     assert!(target.calls().is_empty());
 }
 

@@ -1,10 +1,8 @@
 //! Tasks with an `rrule` trigger, on a running node.
 
-use escapement_domain::encoding::capability::Capability;
 use serde_json::json;
 
 use crate::harness::api::text;
-use crate::harness::definitions::noop;
 use crate::harness::development::Development;
 use crate::harness::program::{escapement, run_cli};
 
@@ -33,20 +31,4 @@ fn a_rule_is_previewed_created_exported_and_applied() {
     assert!(exported.contains("timezone: Asia/Tokyo"), "{exported}");
     let applied = run_cli(&api, &["-o", "json", "apply", "-f", "-"], Some(&exported)).expect(0).json();
     assert_eq!(applied["unchanged"], json!(["payroll"]));
-}
-
-#[test]
-fn a_rule_is_rejected_until_every_node_supports_it() {
-    let development = Development::start_as(|mut command| {
-        command.env("ESCAPEMENT__STORAGE__FORMAT", (Capability::RecurrenceRules.since() - 1).to_string());
-        command
-    });
-    let trigger = json!({ "type": "rrule", "rule": FRIDAYS, "start": "2027-01-01" });
-    let problem = development.api().post("/api/scheduled-tasks", &noop("payroll", &trigger)).json();
-    assert!(
-        problem
-            .to_string()
-            .contains(&format!("requires format version {}", Capability::RecurrenceRules.since())),
-        "{problem}"
-    );
 }

@@ -349,29 +349,3 @@ fn damaged_output_is_reported_as_lost_and_the_rest_is_kept() {
     assert!(logs(&second).contains("output was lost"), "{}", logs(&second));
     assert_eq!(await_repair(&api, 2)["reason"], "it was deleted");
 }
-
-#[test]
-#[cfg_attr(not(feature = "slow"), ignore = "slow")]
-fn a_repair_stays_pending_until_the_format_allows_its_event() {
-    let mut cluster = Cluster::start_with(1, settings("", &[]));
-    cluster.kill(1);
-    fs::remove_dir_all(cluster.data(1)).expect("removed");
-    let text = fs::read_to_string(cluster.configuration()).expect("readable");
-    fs::write(cluster.configuration(), text.replace("[storage]\n", "[storage]\nformat = 14\n"))
-        .expect("written");
-    cluster.restart(1);
-    cluster.await_ready();
-    fill(&cluster, FEW_ENTRIES);
-    assert_eq!(cluster.terminate(1), Some(0));
-    Harm::Delete.apply(&event_file(&cluster, 1, ".tail"));
-    cluster.restart(1);
-    until("it is repaired", || cluster.node(1).printed().contains("repaired damaged data"));
-    cluster.await_ready();
-    assert_eq!(repairs(&cluster.any()), [Value::Null; 0]);
-    assert_eq!(cluster.terminate(1), Some(0));
-    fs::write(cluster.configuration(), text).expect("written");
-    cluster.restart(1);
-    cluster.await_ready();
-    await_repair(&cluster.any(), 1);
-    until("nothing is pending", || names(&cluster.data(1).join("repairs")).is_empty());
-}

@@ -7,7 +7,7 @@ use crate::harness::definitions::{await_status, call, manual, replace, run, with
 use crate::harness::development::Development;
 use crate::harness::program::run_cli;
 use crate::harness::target::Target;
-use crate::owner_rights::{assert_fails, key, on_format_14, qa, upgrade};
+use crate::owner_rights::{assert_fails, key, qa};
 
 const OUT_OF_SCOPE: &str = "is not in the scope of the secret `token`";
 
@@ -70,16 +70,14 @@ fn a_scope_is_checked_when_a_task_is_saved_and_when_an_attempt_starts() {
 
 #[test]
 fn a_stored_task_of_a_label_key_keeps_its_secret_until_that_gets_a_scope() {
-    let mut development = on_format_14();
+    let development = Development::start();
     let target = Target::start();
     let admin = development.api();
     put(&admin, &json!({ "value": "some-value" }), 201);
-    assert_eq!(put(&admin, &json!({ "allow": qa() }), 409)["code"], "unprepared");
-    // The earlier release let label keys save such a task. Replacing its key produces the same state.
+    // Early releases let label keys save such a task. Replacing its key produces the same state.
     let task = sending(&target);
     let id = key(&admin, "qa", "editor", json!({})).create_id(&task);
     admin.send("DELETE", "/api/api-keys/qa?stop_tasks=true", &[], None).expect(204);
-    let admin = upgrade(&mut development);
     let team = key(&admin, "qa", "editor", qa());
     await_status(&team, &run(&team, &id), "succeeded");
     let by_name = "/api/scheduled-tasks/by-name/sends";

@@ -10,7 +10,6 @@ use crate::harness::development::Development;
 use crate::harness::external_worker::{lease, path, queued, succeed};
 use crate::harness::program::{run_cli, watch};
 use crate::harness::wait::until;
-use crate::owner_rights::on_format_14;
 
 fn lease_one(api: &Api) -> Value {
     run(api, &api.create_id(&queued("job", "jobs")));
@@ -91,16 +90,6 @@ fn output_is_followed_from_another_node_and_moves_with_its_worker() {
     let notice = "the output of attempt 1 moved to node 2 and is repeated from its start";
     assert_eq!(followed, ["one", notice, "one", "two"]);
     assert_eq!(output_lines(&first, &id).expect("served"), ["one", "two"]);
-}
-
-#[test]
-fn an_older_format_refuses_output_and_keeps_the_lease() {
-    let development = on_format_14();
-    let api = development.api();
-    let mine = lease_one(&api);
-    let refused = send(&api, &mine, 0, &["one"]);
-    assert!(refused.status == 422 && refused.body.contains("format 21"), "{refused:?}");
-    succeed(&api, &mine);
 }
 
 #[test]

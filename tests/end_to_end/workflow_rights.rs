@@ -6,7 +6,7 @@ use crate::harness::api::{Api, items, text};
 use crate::harness::definitions::{await_status, event_log, manual, replace, run, with};
 use crate::harness::development::Development;
 use crate::harness::target::Target;
-use crate::owner_rights::{assert_fails, key, on_format_14};
+use crate::owner_rights::{assert_fails, key};
 
 fn workflow(steps: Value) -> Value {
     with(json!({ "name": "flow", "trigger": manual() }), json!({ "steps": steps }))
@@ -85,13 +85,4 @@ fn a_viewer_sees_neither_the_credentials_nor_the_compliance_report_of_a_step() {
     let logs = format!("/api/executions/{}/logs", step_execution(&admin, &first, "audit"));
     assert!(text(&items(&viewer.get(&logs))[0], "text").starts_with("output withheld"));
     assert!(!admin.get(&logs).to_string().contains("output withheld"));
-}
-
-#[test]
-fn a_workflow_is_refused_until_every_node_supports_it() {
-    let development = on_format_14();
-    let api = development.api();
-    let refused = api.post("/api/scheduled-tasks", &workflow(json!({ "a": { "approval": {} } })));
-    assert!(refused.status == 422 && refused.body.contains("requires format version 19"), "{refused:?}");
-    assert!(items(&api.get("/api/scheduled-tasks")).is_empty());
 }

@@ -9,7 +9,6 @@ use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult, SpawnHandle, StreamHandler,
 };
 use escapement_domain::base::identifier::{ExecutionId, Incarnation, TenantId};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::executions::state::Holder;
 use escapement_domain::messages::command::{AttemptOutcome, AttemptResult, Report};
@@ -125,16 +124,11 @@ impl DispatcherActor {
         }
         self.renewals += 1;
         let sent_draining = self.draining.is_some();
-        let mut offers = self.dependencies.offers.clone();
-        // Peers of an older release cannot decode images. A later renewal adds them to the worker.
-        if !self.dependencies.machine.supports(Capability::Agents) {
-            offers.images.clear();
-        }
         let renewal = self.dependencies.leader.renew(Renewal {
             node: self.dependencies.node,
             incarnation,
             slots: self.dependencies.slots,
-            offers,
+            offers: self.dependencies.offers.clone(),
             draining: sent_draining,
             wall_clock: self.dependencies.clock.now(),
         });
@@ -514,9 +508,8 @@ impl Handler<AttemptEnded> for DispatcherActor {
         let Some(running) = self.attempts.running.remove(&execution) else { return };
         self.attempts.record_end(execution, token);
         let mut result = running.result(execution, finished, self.dependencies.clock.now());
-        if !result.artifacts.is_empty() || matches!(result.outcome, AttemptOutcome::Failed(_)) {
+        if matches!(result.outcome, AttemptOutcome::Failed(_)) {
             let format = self.dependencies.machine.read(|replica| replica.format());
-            result.drop_links_unless_known_in(format);
             result.set_error_line(running.output.error_line(), format);
         }
         self.outbox.push(result);

@@ -5,7 +5,6 @@
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::dependencies::by_date::DateRequest;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::command::Request;
 use escapement_domain::state::ClusterState;
 
@@ -53,7 +52,7 @@ impl DateChecks {
     }
 
     fn next_step(&self, replica: &ClusterState) -> Option<Timestamp> {
-        let is_needed = replica.deadlines().has_rules() && replica.supports(Capability::DateDependencies);
+        let is_needed = replica.deadlines().has_rules();
         let at = if self.after.is_some() { self.earliest } else { self.at_risk?.max(self.earliest) };
         is_needed.then_some(at)
     }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::base::limits::{ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Holder;
 use escapement_domain::messages::command::Request;
@@ -45,7 +44,7 @@ impl UnattendedQueues {
 
     /// Returns the request that reports the queues whose condition has changed, if there are any.
     pub(super) fn due(&mut self, replica: &ClusterState, now: Duration) -> Option<Request> {
-        if now < self.next_scan || !replica.supports(Capability::UnattendedQueues) {
+        if now < self.next_scan {
             return None;
         }
         let queues = replica.queue();

@@ -11,7 +11,6 @@ use escapement_domain::base::limits::{
     WINDOW_TICK,
 };
 use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::Event;
@@ -132,7 +131,7 @@ impl Upkeep {
 
     /// Returns due work other than leftovers.
     fn due(&mut self, replica: &ClusterState, now: Timestamp, monotonic: Duration) -> Option<Request> {
-        if replica.supports(Capability::ClockCorrections) && replica.logged().since(now) > CLOCK_AHEAD_MAX {
+        if replica.logged().since(now) > CLOCK_AHEAD_MAX {
             tracing::warn!(logged = %replica.logged(), %now, "a clock that ran ahead was corrected: moving logged time back");
             return Some(Request::CorrectClock { to: now, since: Since });
         }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::Event;
@@ -57,7 +56,7 @@ impl WaitNotes {
         now: Timestamp,
         monotonic: Duration,
     ) -> Option<Request> {
-        if monotonic < self.next_sweep || !replica.supports(Capability::WaitNotes) {
+        if monotonic < self.next_sweep {
             return None;
         }
         self.next_sweep = monotonic + SWEEP_INTERVAL;

@@ -11,7 +11,6 @@ use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, Resp
 use escapement_domain::base::limits::LEASE_ENDS_PER_COMMAND_MAX;
 use escapement_domain::base::planted::Bug;
 use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::hosts::AgentRequest;
 use escapement_domain::messages::command::{Command, Origin, Request};
@@ -93,8 +92,6 @@ pub(super) struct LeaseActor {
     leading_since: Duration,
     /// Whether a new bound for leases is being proposed.
     recording: bool,
-    /// Whether it was logged in this term that the format keeps leases short.
-    warned_of_format: bool,
     /// Workers whose loss is being proposed.
     losing: BTreeSet<WorkerKey>,
     /// Workers whose loss was already logged. Without a majority it is proposed repeatedly.
@@ -114,7 +111,6 @@ impl LeaseActor {
             leading: None,
             leading_since: Duration::ZERO,
             recording: false,
-            warned_of_format: false,
             losing: BTreeSet::new(),
             loss_logged: BTreeSet::new(),
             _lifeline: lifeline,
@@ -123,7 +119,6 @@ impl LeaseActor {
 
     fn begin(&mut self, term: u64, ctx: &mut Context<Self>) {
         self.loss_logged.clear();
-        self.warned_of_format = false;
         let dependencies = self.dependencies.clone();
         let settled = async move {
             while dependencies.machine.is_held() || dependencies.log.read_barrier().await.is_err() {
@@ -204,17 +199,6 @@ impl LeaseActor {
         let recorded = recorded_lease(&self.dependencies);
         let led_for = now.saturating_sub(self.leading_since);
         if self.recording || !should_record(configured, recorded, led_for) {
-            return;
-        }
-        if !self.dependencies.machine.supports(Capability::LeaseBound) {
-            // A new cluster adopts its format within moments, which is worth no warning.
-            if led_for >= recorded && !std::mem::replace(&mut self.warned_of_format, true) {
-                tracing::warn!(
-                    "node leases last {recorded:?} instead of {configured:?} (execution.lease) until the cluster writes format \
-                     {}: upgrade every node and remove storage.format",
-                    Capability::LeaseBound.since()
-                );
-            }
             return;
         }
         self.recording = true;

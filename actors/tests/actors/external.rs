@@ -6,7 +6,6 @@ use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Intent};
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{AttemptOutcome, Request};
 use escapement_domain::messages::response::Accepted;
@@ -118,8 +117,6 @@ fn a_queue_is_reported_ten_seconds_after_its_last_lease_and_until_it_is_paused()
         for _ in 0..40 {
             cluster.submit(1, Intent::OfTask(task, Request::RunTask { task })).await.expect("node 1 leads");
         }
-        let format = Request::AdoptFormat { version: 17, since: Since };
-        cluster.submit(1, Intent::Shared(format)).await.expect("node 1 leads");
         for _ in 0..3 {
             tokio::time::sleep(Duration::from_secs(8)).await;
             assert_eq!(cluster.reported(), 0, "short leases between two scans count");
@@ -169,8 +166,6 @@ fn heartbeats_hold_back_a_retry_for_five_minutes_after_the_timeout() {
         let slow =
             Definition { action, timeout: Span::seconds(2), retry: Retry::DEFAULT, ..noop(Trigger::Manual) };
         let task = cluster.create(7, slow).await;
-        let format = Request::AdoptFormat { version: 24, since: Since };
-        cluster.submit(1, Intent::Shared(format)).await.expect("node 1 leads");
         cluster.submit(1, Intent::OfTask(task, Request::RunTask { task })).await.expect("node 1 leads");
 
         let held = lease(&cluster, 1).await[0];

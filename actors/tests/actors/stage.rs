@@ -16,6 +16,7 @@ use escapement_actors::task::TaskRouter;
 use escapement_actors::worker::Leases;
 use escapement_domain::base::identifier::NodeId;
 use escapement_domain::base::timestamp::Timestamp;
+use escapement_domain::encoding::codec::{Since, VERSION};
 use escapement_domain::messages::command::{Command, Origin, Report, Request};
 use escapement_domain::messages::response::CommandResponse;
 use futures::FutureExt;
@@ -128,13 +129,16 @@ pub(crate) struct Shared {
 impl Shared {
     #[expect(clippy::disallowed_methods, reason = "this is the Clock of the tests")]
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self {
+        let shared = Arc::new(Self {
             machine: Arc::default(),
             begin: Instant::now(),
             index: AtomicU64::new(0),
             proposed: Mutex::default(),
             applied: Mutex::default(),
-        })
+        });
+        let request = Request::AdoptFormat { version: VERSION, since: Since };
+        shared.apply(&Command { stamp: BEGIN.into(), origin: Origin::Scheduler, request }.encode());
+        shared
     }
 
     pub(crate) fn apply(&self, command: &[u8]) -> CommandResponse {

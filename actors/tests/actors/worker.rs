@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use escapement_actors::intent::{Intent, Renewal, Renewed};
+use escapement_actors::intent::{Renewal, Renewed};
 use escapement_domain::base::identifier::{Incarnation, NodeId};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{Programs, Request, WorkerCapabilities};
 use escapement_domain::messages::response::Rejection;
@@ -133,24 +132,11 @@ async fn lease_millis(cluster: &TestCluster, leader: u64, worker: u64) -> u64 {
 }
 
 #[test]
-fn leases_last_three_seconds_while_an_older_release_could_lead_next() {
-    play(async {
-        let cluster = unequal_nodes();
-        for _ in 0..5 {
-            assert_eq!(lease_millis(&cluster, 1, 5).await, 3_000);
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    });
-}
-
-#[test]
 fn a_leader_with_shorter_leases_waits_out_those_of_its_predecessor() {
     play(async {
         let cluster = unequal_nodes();
         let recorded = || cluster.shared.machine.read(|replica| replica.node_lease().0);
         renewed(&cluster, 1, renewal(5, 1, false)).await;
-        let adopt = Intent::Shared(Request::AdoptFormat { version: 16, since: Since });
-        cluster.submit(1, adopt).await.expect("adopted");
         until(|| recorded() == 10_000).await;
         assert_eq!(lease_millis(&cluster, 1, 5).await, 10_000);
         cluster.lead(2, 2);

@@ -92,7 +92,7 @@ pub(crate) async fn show(report: Report) -> Page {
     let service = &report.call.service;
     let now = service.now();
     let found = service.notification_service().linked_problem(&link).await?;
-    // Below format 17, only failures have links.
+    // A failure from the data of an early release has no incident until the leader has configured its notification.
     let kind =
         service.notification_service().linked_incident(&link).map_or(IncidentKind::Failure, |open| open.kind);
     let incident = found.map(|found| {

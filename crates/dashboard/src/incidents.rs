@@ -26,8 +26,6 @@ struct IncidentsPage<'a> {
     frame: Frame,
     headline: &'a str,
     has_notifications: bool,
-    /// Whether a notification has failing tasks but no incidents, as below format 17.
-    has_untracked_failures: bool,
     may_manage: bool,
     was_acknowledged: bool,
     /// The label and the path of each filter, and whether it is selected.
@@ -195,9 +193,6 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
         frame: Frame::new("Incidents", "Incidents", &visitor),
         headline: &headline,
         has_notifications: !found.is_empty(),
-        has_untracked_failures: found
-            .iter()
-            .any(|view| view.incidents.is_empty() && !view.problems.is_empty()),
         may_manage: visitor.caller.may(Permission::ManageNotifications).is_ok(),
         was_acknowledged,
         filters: if total == 0 { Vec::new() } else { filters.to_vec() },

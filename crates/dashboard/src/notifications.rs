@@ -13,7 +13,7 @@ use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_domain::monitoring::notification::Delivery;
 use escapement_responses::notifications::Destination;
 use escapement_security::Permission;
-use escapement_service::monitoring::notifications::service::{NotificationView, ProblemView};
+use escapement_service::monitoring::notifications::service::NotificationView;
 use escapement_service::monitoring::notifications::{
     Channel, DestinationView, IncidentView, Rule, UndeliveredView,
 };
@@ -137,20 +137,12 @@ impl RowBuilder<'_> {
             undelivered = service.undelivered(caller, name).await?;
         }
         let older_undelivered = undelivered.len().saturating_sub(self.undelivered_max);
-        // Below format 17, a notification tracks only failing tasks.
-        let incidents = if view.incidents.is_empty() {
-            view.problems
-                .iter()
-                .take(INCIDENT_ROWS_MAX)
-                .map(|problem| self.failing_task(name, problem))
-                .collect()
-        } else {
-            view.incidents
-                .iter()
-                .take(INCIDENT_ROWS_MAX)
-                .map(|incident| self.incident(name, incident))
-                .collect()
-        };
+        let incidents = view
+            .incidents
+            .iter()
+            .take(INCIDENT_ROWS_MAX)
+            .map(|incident| self.incident(name, incident))
+            .collect();
         let delayed = view
             .delayed
             .as_ref()
@@ -159,7 +151,7 @@ impl RowBuilder<'_> {
             name: name.to_owned(),
             path: Notifications::KIND.path(name),
             lacks_mail_server: !service.routing_warnings(&view.ways).is_empty(),
-            more_incidents: open_incidents(&view).saturating_sub(INCIDENT_ROWS_MAX),
+            more_incidents: view.incidents.len().saturating_sub(INCIDENT_ROWS_MAX),
             channel: describe_channel(&view.ways.channel),
             events: describe_events(&view.rule),
             last: view.last.as_ref().map(|(at, delivery)| (describe_delivery(delivery), self.time(*at))),
@@ -200,21 +192,6 @@ impl RowBuilder<'_> {
         }
     }
 
-    fn failing_task(&self, notification: &str, problem: &ProblemView) -> IncidentRow {
-        let task = problem.task;
-        let by = problem.acknowledged.as_ref().map(|(_, by)| by);
-        IncidentRow {
-            subject: problem.name.clone().unwrap_or_else(|| "A deleted task".into()),
-            url: Some(format!("/tasks/{task}")),
-            problem: describe_problem(IncidentKind::Failure, problem.problem.failures),
-            reason: String::new(),
-            since: self.time(problem.problem.since),
-            state: by.map_or_else(|| "Open".into(), |by| format!("Acknowledged by {by}")),
-            acknowledge: (by.is_none() && self.operable.contains(&task))
-                .then(|| format!("/notifications/{notification}/{task}/acknowledge")),
-        }
-    }
-
     fn destination(&self, view: &DestinationView) -> DestinationRow {
         DestinationRow {
             label: Destination::from(view.clone()).label(),
@@ -249,10 +226,6 @@ fn is_failing(view: &NotificationView) -> bool {
     view.delayed.is_some() || view.destinations.iter().any(|one| one.failing.is_some())
 }
 
-fn open_incidents(view: &NotificationView) -> usize {
-    if view.incidents.is_empty() { view.problems.len() } else { view.incidents.len() }
-}
-
 pub(crate) async fn show(visitor: Visitor) -> Page {
     Ok(visitor.show(&page(&visitor).await?))
 }
@@ -262,7 +235,7 @@ async fn page(visitor: &Visitor) -> Result<NotificationsPage, PageError> {
     let mut found = service.notification_service().notifications(&visitor.caller).await?;
     found.shared_sort_by_key(|view| !is_failing(view));
     let failing = found.iter().filter(|view| is_failing(view)).count();
-    let open: usize = found.iter().map(open_incidents).sum();
+    let open: usize = found.iter().map(|view| view.incidents.len()).sum();
     let headline = match (found.len(), failing, open) {
         (0, ..) => "No notifications are configured".into(),
         (_, 0, 0) => "No open incidents".into(),
@@ -307,15 +280,11 @@ async fn page(visitor: &Visitor) -> Result<NotificationsPage, PageError> {
 
 /// The tasks with an incident that a visitor may operate.
 async fn operable(visitor: &Visitor, caller: &Caller, found: &[NotificationView]) -> BTreeSet<TaskId> {
-    let failing = found
-        .iter()
-        .flat_map(|view| view.problems.iter().take(INCIDENT_ROWS_MAX))
-        .map(|problem| problem.task);
-    let others = found
+    let tasks: BTreeSet<TaskId> = found
         .iter()
         .flat_map(|view| view.incidents.iter().take(INCIDENT_ROWS_MAX))
-        .filter_map(|incident| incident.task);
-    let tasks: BTreeSet<TaskId> = failing.chain(others).collect_tree();
+        .filter_map(|incident| incident.task)
+        .collect_tree();
     let mut operable = BTreeSet::new();
     for id in tasks {
         let task = visitor.call.service.task_service().task(caller, id).await;

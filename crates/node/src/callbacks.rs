@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use escapement_domain::base::identifier::{ExecutionId, NodeId};
 use escapement_executor::{CallbackMessage, CallbackResponse, Callbacks, LeaseToken};
-use escapement_raft::{Transport, TransportError};
+use escapement_raft::Transport;
 use escapement_service::workers::callbacks::CallbackRouter;
 use futures::future::BoxFuture;
 
@@ -46,16 +46,8 @@ impl CallbackRouter for NodeCallbacks {
         }
         let transport = self.transport.clone();
         Box::pin(async move {
-            let is_progress = matches!(callback, CallbackMessage::Progress { .. });
-            let request = |callback| {
-                let peer_request = PeerRequest::Callback { execution, token, message: callback };
-                transport.request(token.node.0, Bytes::from(peer_request.encode()), FORWARD_TIMEOUT)
-            };
-            let reply = match request(callback).await {
-                // A node of an earlier release cannot decode a progress message, and does not mask one.
-                Err(TransportError::Remote { .. }) if is_progress => request(CallbackMessage::Alive).await,
-                reply => reply,
-            };
+            let request = PeerRequest::Callback { execution, token, message: callback };
+            let reply = transport.request(token.node.0, Bytes::from(request.encode()), FORWARD_TIMEOUT).await;
             match Reply::decode(&reply.ok()?).ok() {
                 Some(Reply::Callback(response, applied)) => Some((response, applied)),
                 _ => None,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use escapement_actors::ports::History;
 use escapement_domain::base::identifier::{NodeId, TenantId};
 use escapement_domain::encoding::codec::Since;
-use escapement_raft::{Group, Transport, TransportError};
+use escapement_raft::{Group, Transport};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -56,21 +56,14 @@ impl PeerHistory {
 
 impl History for PeerHistory {
     fn fetch(&self, tenant: TenantId, after: u64) -> BoxFuture<'static, io::Result<Vec<Bytes>>> {
-        let transport = self.transport.clone();
-        let send = move |peer, request: &PeerRequest| {
-            transport.request(peer, request.encode().into(), FETCH_TIMEOUT)
+        let request = match self.only {
+            Some(_) => PeerRequest::Blocks { tenant, after },
+            None => PeerRequest::CompactBlocks { tenant, after, since: Since },
         };
-        let unpacked = PeerRequest::Blocks { tenant, after };
-        let compact =
-            self.only.is_none().then_some(PeerRequest::CompactBlocks { tenant, after, since: Since });
-        let pending = self.next_peer().map(|peer| (peer, send(peer, compact.as_ref().unwrap_or(&unpacked))));
+        let pending =
+            self.next_peer().map(|peer| self.transport.request(peer, request.encode().into(), FETCH_TIMEOUT));
         Box::pin(async move {
-            let (peer, reply) = pending?;
-            let reply = match reply.await {
-                // A peer with an older program cannot decode the request.
-                Err(TransportError::Remote { .. }) if compact.is_some() => send(peer, &unpacked).await,
-                reply => reply,
-            };
+            let reply = pending?.await;
             match Reply::decode(&reply.map_err(io::Error::other)?).map_err(io::Error::other)? {
                 Reply::Blocks(Ok(blocks)) => Ok(blocks),
                 Reply::Blocks(Err(detail)) => Err(io::Error::other(detail)),

@@ -148,7 +148,7 @@ async fn without_this_node(
     latest.nodes.iter().all(|member| member.id != node).then(|| latest.into())
 }
 
-/// A node's zone data version, or `None` if it does not respond, as older releases do not.
+/// A node's zone data version, or `None` if it does not respond.
 pub(crate) async fn zone_data(transport: &dyn Transport, here: NodeId, node: NodeId) -> Option<String> {
     if node == here {
         return Some(zone_data_version().to_owned());
@@ -186,7 +186,7 @@ async fn zone_data_from(transport: &dyn Transport, here: NodeId, node: NodeId) -
     }
 }
 
-/// The program version of each member that reports one in time. Version 0.1.0 rejects the request.
+/// The program version of each member that reports one in time.
 async fn versions(
     transport: &dyn Transport,
     here: NodeId,

@@ -161,8 +161,7 @@ impl Repairs {
         paths.into_iter().filter_map(read).collect()
     }
 
-    /// Submits finished repairs for as long as the node runs. They stay pending without a leader, and below
-    /// format 16.
+    /// Submits finished repairs for as long as the node runs. They stay pending without a leader.
     #[boxed]
     pub async fn keep_submitting(self, service: Service, node: NodeId) {
         loop {

@@ -97,18 +97,16 @@ pub fn keys_from_recorded_master_key(data: &Path) -> Result<Option<DataKeys>, En
 
 /// The keys of a directory on which a node is starting. `origin` is the master key's file, if any. Keys are
 /// created if there are none and there is a master key, and are rewrapped with the newest master key.
-/// `encrypts` says whether new data is encrypted.
 ///
 /// # Errors
 /// [`EncryptionError`].
 pub fn keys_of_node(
     data: &Path,
     (vault, origin): (&Vault, Option<&Path>),
-    encrypts: bool,
     entropy: Arc<dyn Entropy>,
 ) -> Result<Option<DataKeys>, EncryptionError> {
     let found = KeyFile::read(data)?;
-    if found.is_none() && !(encrypts && vault.has_key()) {
+    if found.is_none() && !vault.has_key() {
         return Ok(None);
     }
     let found = found.unwrap_or_default();
@@ -121,9 +119,6 @@ pub fn keys_of_node(
     let now = KeyFile { wrapped, master_key: origin };
     if now != found {
         now.write(data)?;
-    }
-    if !encrypts {
-        return Ok(Some(keys));
     }
     let KeyFile { wrapped, master_key } = now;
     let data = data.to_owned();
@@ -177,35 +172,34 @@ mod tests {
     fn a_directory_keeps_its_keys_through_changes_of_the_master_key() {
         let place = tempfile::tempdir().expect("a directory");
         let entropy = Arc::new(Counting::default());
-        let open = |keys: &str, encrypts| {
+        let open = |keys: &str| {
             let origin = place.path().join(format!("{keys}.key"));
             fs::write(&origin, "").expect("written");
-            keys_of_node(place.path(), (&vault(keys), Some(&origin)), encrypts, entropy.clone())
+            keys_of_node(place.path(), (&vault(keys), Some(&origin)), entropy.clone())
         };
-        let none = keys_of_node(place.path(), (&Vault::default(), None), true, entropy.clone());
+        let none = keys_of_node(place.path(), (&Vault::default(), None), entropy.clone());
         let none = none.expect("nothing to open");
-        assert!(none.is_none() && open("a", false).expect("nothing to open").is_none());
+        assert!(none.is_none());
         assert!(!place.path().join(DATA_KEY).exists());
 
         let mut text = b"text".to_vec();
-        let first = open("a", true).expect("made").expect("keys");
+        let first = open("a").expect("made").expect("keys");
         first.encrypt(None, b"", &mut text, 0).expect("encrypted");
         let kept = || KeyFile::read(place.path()).expect("readable").expect("it exists").wrapped;
         let before = kept();
-        open("ab", true).expect("the same master key is the newest");
+        open("ab").expect("the same master key is the newest");
         assert_eq!(kept(), before);
-        open("ba", true).expect("both are there");
+        open("ba").expect("both are there");
         assert_ne!(kept(), before);
         assert_eq!(master_key_of(place.path()).expect("readable"), Some(place.path().join("ba.key")));
-        let refused = open("a", true).expect_err("it is under the other one").to_string();
+        let refused = open("a").expect_err("it is under the other one").to_string();
         assert!(refused.starts_with("the data in ") && refused.contains("a different key"), "{refused}");
         let without = keys_at_rest(place.path(), &Vault::default()).expect_err("encrypted").to_string();
         assert!(without.contains("there is no master key"), "{without}");
 
-        let last = open("b", false).expect("the old master key is not needed").expect("keys");
+        let last = open("b").expect("the old master key is not needed").expect("keys");
         last.decrypt(b"", &mut text).expect("its key is there");
         assert_eq!(text, b"text");
-        assert!(!last.encrypts(), "the format is held back");
     }
 
     #[test]
@@ -213,7 +207,7 @@ mod tests {
         let place = tempfile::tempdir().expect("a directory");
         let entropy = Arc::new(Counting::default());
         let open = || {
-            let keys = keys_of_node(place.path(), (&vault("a"), None), true, entropy.clone());
+            let keys = keys_of_node(place.path(), (&vault("a"), None), entropy.clone());
             keys.expect("a master key").expect("keys")
         };
         let encrypted = |keys: &DataKeys, owner: u32| {

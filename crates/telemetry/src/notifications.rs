@@ -44,13 +44,8 @@ impl NotificationMetrics {
         let mut failing = 0;
         let mut waiting = 0;
         let mut undelivered = 0;
-        for (tenant, name, stored) in notifications.all() {
-            let Some(tracker) = notifications.tracker(tenant, name) else {
-                // Below format 17, a notification has only failing tasks and one delivery error.
-                *incidents.entry(IncidentKind::Failure).or_default() += stored.problems.len();
-                failing += usize::from(stored.delayed.is_some());
-                continue;
-            };
+        for (tenant, name, _) in notifications.all() {
+            let Some(tracker) = notifications.tracker(tenant, name) else { continue };
             for subject in tracker.incidents().keys() {
                 *incidents.entry(subject.kind).or_default() += 1;
             }

@@ -44,7 +44,7 @@ pub(super) async fn apply_change(
     match hold {
         // Only the workload of workflows has these pools, and it never changes their capacities.
         AdmissionChange::PutGate(ConcurrencyLimit::Pool(name), capacity)
-            if [STEP_POOL, LOCK_POOL].contains(&&*name) && service.limit_service().supports_members() =>
+            if [STEP_POOL, LOCK_POOL].contains(&&*name) =>
         {
             let members = Some((0..capacity).map(|number| format!("{name}-{number}").into()).collect());
             service

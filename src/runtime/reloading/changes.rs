@@ -11,7 +11,11 @@ use escapement_domain::messages::record::Hash;
 use crate::config::Config;
 
 /// Keys that a reload always applies. One that ends in a dot stands for its whole section.
-const RELOADED: [&str; 26] = [
+const RELOADED: [&str; 30] = [
+    "execution.slots",
+    "execution.http",
+    "execution.builtin",
+    "execution.process_allow",
     "execution.container_engine",
     "execution.container_images",
     "execution.container_mounts",
@@ -39,18 +43,6 @@ const RELOADED: [&str; 26] = [
     "email.",
     "oidc.",
 ];
-/// Keys that determine what the leader grants to the node.
-const CAPACITY: [&str; 4] =
-    ["execution.slots", "execution.http", "execution.builtin", "execution.process_allow"];
-
-/// The settings that this node can currently reload.
-#[derive(Clone, Copy)]
-pub(super) struct ReloadCapabilities {
-    /// Whether the cluster's format lets a worker change its slots and offers.
-    pub(super) capacity: bool,
-    /// Whether the server has the CORS middleware.
-    pub(super) cors: bool,
-}
 
 /// A configuration as it was read.
 #[derive(Clone)]
@@ -126,14 +118,15 @@ fn is_among(key: &str, patterns: &[&str]) -> bool {
 }
 
 impl Changes {
-    pub(super) fn between(current: &Loaded, found: &Loaded, capabilities: ReloadCapabilities) -> Self {
+    /// `has_cors` says whether the server has the CORS middleware, without which its origins cannot be reloaded.
+    pub(super) fn between(current: &Loaded, found: &Loaded, has_cors: bool) -> Self {
         let keeps_peer_tls = current.config.tls.peers.is_some() && found.config.tls.peers.is_some();
         let level_is_fixed = escapement_telemetry::is_level_overridden();
         let is_reloaded = |key: &String| match key.as_str() {
-            "security.cors_origins" => capabilities.cors,
+            "security.cors_origins" => has_cors,
             "tls.peer_ca" => keeps_peer_tls,
             "telemetry.level" if level_is_fixed => false,
-            key => is_among(key, &RELOADED) || (capabilities.capacity && is_among(key, &CAPACITY)),
+            key => is_among(key, &RELOADED),
         };
         let (applied, needs_restart): (BTreeSet<_>, _) =
             current.differing_keys(found).into_iter().partition(is_reloaded);
@@ -141,7 +134,7 @@ impl Changes {
         for key in &applied {
             next.copy_key(key, found);
         }
-        copy_values(&mut next.config, &found.config, capabilities);
+        copy_values(&mut next.config, &found.config, has_cors);
         Self { next, applied, needs_restart }
     }
 
@@ -152,22 +145,17 @@ impl Changes {
 }
 
 /// Copies the values of the keys that a reload applies.
-fn copy_values(next: &mut Config, found: &Config, capabilities: ReloadCapabilities) {
+fn copy_values(next: &mut Config, found: &Config, has_cors: bool) {
     let execution = &mut next.execution;
     let wanted = &found.execution;
-    let policy = if capabilities.capacity {
-        execution.slots = wanted.slots;
-        execution.http = wanted.http;
-        execution.builtin = wanted.builtin;
-        wanted.programs.policy.clone()
-    } else {
-        execution.programs.policy.clone()
-    };
+    execution.slots = wanted.slots;
+    execution.http = wanted.http;
+    execution.builtin = wanted.builtin;
     // A path that the file no longer names may be in use until the restart.
     let private = BTreeSet::from_iter(
         [&execution.programs, &wanted.programs].map(|rules| rules.files.private.clone()).concat(),
     );
-    execution.programs = escapement_executor::ProcessRules { policy, ..wanted.programs.clone() };
+    execution.programs = wanted.programs.clone();
     execution.programs.files.private = private.into_iter().collect();
     execution.egress = wanted.egress.clone();
     execution.route = wanted.route.clone();
@@ -178,7 +166,7 @@ fn copy_values(next: &mut Config, found: &Config, capabilities: ReloadCapabiliti
     next.oidc.clone_from(&found.oidc);
     next.telemetry.level.clone_from(&found.telemetry.level);
     next.warnings.clone_from(&found.warnings);
-    if capabilities.cors {
+    if has_cors {
         next.cors_origins.clone_from(&found.cors_origins);
     }
 }
@@ -188,8 +176,6 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-
-    const ALL: ReloadCapabilities = ReloadCapabilities { capacity: true, cors: true };
 
     fn loaded(sections: &str) -> Loaded {
         let text = format!(
@@ -212,21 +198,9 @@ mod tests {
                  [storage]\nmaster_key_command = [\"/bin/echo\", \"{password}\"]\n"
             ))
         };
-        let changes = Changes::between(&with("one"), &with("two"), ALL);
+        let changes = Changes::between(&with("one"), &with("two"), true);
         assert_eq!(keys(&changes), ["email.server", "storage.master_key_command"]);
-        let again = Changes::between(&changes.next, &with("two"), ALL);
+        let again = Changes::between(&changes.next, &with("two"), true);
         assert_eq!(keys(&again), ["", "storage.master_key_command"], "named until the restart");
-    }
-
-    #[test]
-    fn slots_and_programs_wait_for_a_restart_while_the_format_is_held_back() {
-        let found = loaded("[execution]\nslots = 3\nprocess_allow = [\"/bin/sh\"]\nenv_deny = [\"X\"]\n");
-        let current = loaded("");
-        let changes = Changes::between(&current, &found, ReloadCapabilities { capacity: false, ..ALL });
-        assert_eq!(keys(&changes), ["execution.env_deny", "execution.process_allow execution.slots"]);
-        let next = &changes.next.config.execution;
-        let before = &current.config.execution;
-        assert_eq!((next.slots, &next.programs.policy), (before.slots, &before.programs.policy));
-        assert_eq!(Changes::between(&changes.next, &found, ALL).next.config.execution.slots, 3);
     }
 }

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use escapement_actors::dispatcher::Dispatcher;
-use escapement_actors::local_replica::LocalReplica;
 use escapement_agent::HostSettings;
 use escapement_http::ServerControl;
 use escapement_security::{DataKeys, Keys, Vault};
@@ -28,7 +27,6 @@ const HTTP_CLIENT: [&str; 4] =
 pub(super) struct Components {
     pub(super) node_config: NodeConfig,
     pub(super) service: Service,
-    pub(super) machine: Arc<LocalReplica>,
     pub(super) dispatcher: Dispatcher,
     pub(super) data_keys: Option<DataKeys>,
     pub(super) sender: Sender,

@@ -1,7 +1,6 @@
 //! Flapping, storms, quiet hours, and the different ways in which an incident ends.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::*;
 use crate::harness::cluster::Cluster;
@@ -185,26 +184,4 @@ fn a_pager_that_moves_to_another_step_keeps_its_incident_until_the_tenant_is_del
     assert_eq!(column(&receivers.await_count("/pager", 2), "event_action"), ["trigger", "trigger"]);
     run_cli(&cluster.any(), &["tenant", "delete", "globex", "--yes"], None).expect(0);
     receivers.await_open("/pager", &[]);
-}
-
-#[test]
-fn a_problem_that_opened_in_format_16_is_resolved_under_its_key_after_the_upgrade() {
-    let mut fixture = Fixture::start_with(&[("ESCAPEMENT__STORAGE__FORMAT", "16")]);
-    fixture.put("pager", &json!({ "channel": fixture.receivers.pager("/pager") }));
-    let task = fixture.task("broken");
-    fixture.fail(&task);
-    fixture.receivers.await_open("/pager", &["broken"]);
-    fixture.await_failing_tasks("pager", 1);
-
-    fixture.development.node.terminate(Duration::from_secs(30));
-    fixture.development.restart();
-    fixture.api = fixture.development.api();
-    until("the problem becomes an incident", || {
-        fixture.api.all("/api/audit/events?limit=1000").iter().any(|event| event["type"] == "IncidentAdopted")
-    });
-    fixture.fail(&task);
-    fixture.succeed(&task);
-    let events = fixture.receivers.await_count("/pager", 2);
-    assert_eq!(column(&events, "event_action"), ["trigger", "resolve"]);
-    assert_eq!(events[0]["dedup_key"], events[1]["dedup_key"]);
 }

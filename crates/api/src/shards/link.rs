@@ -242,7 +242,7 @@ mod tests {
 
     #[actix_web::test]
     async fn a_signature_holds_only_for_its_key_receiver_context_and_time() {
-        let node = TestNode::start();
+        let node = TestNode::newest();
         // An actor that was never polled cannot be dropped.
         tokio::task::yield_now().await;
         let link = |name: &str, key: &str| {

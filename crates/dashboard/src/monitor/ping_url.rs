@@ -46,10 +46,7 @@ impl PingScope {
         let secret = secret.ok_or_else(|| ServiceError::Unprepared { reason: reason.into() })?;
         let service = call.service.monitor_service();
         let key = match self.task {
-            Some(task) => {
-                let keys = service.task_ping_keys(caller, task, &secret, rotate).await?;
-                keys.uuid.or(keys.signed).unwrap_or_default()
-            }
+            Some(task) => service.task_ping_keys(caller, task, &secret, rotate).await?.uuid,
             None => format!("{}/SLUG", service.tenant_ping_key(caller, &secret, rotate).await?),
         };
         Ok(format!("{}/ping/{key}", call.site()))

@@ -13,7 +13,6 @@ use escapement_boxed::boxed;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::base::limits::BULK_TASKS_MAX;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Changed;
 use escapement_domain::messages::response::Rejection;
@@ -87,7 +86,6 @@ impl<'a> TaskService<'a> {
     ) -> Result<AppliedTasks, TaskChangeError> {
         caller.may_on_some_tasks(Permission::CreateTasks)?;
         let request = read(node)?;
-        self.require(Capability::TaskBatches, "atomic changes of several tasks").await?;
         // A dry run does not consume the idempotency key.
         let caller =
             &Caller { idempotency: caller.idempotency.clone().filter(|_| !is_dry), ..caller.clone() };

@@ -9,8 +9,6 @@
 
 use std::sync::Arc;
 
-use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::OLDEST;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::{Author, Definition};
@@ -43,7 +41,7 @@ impl TaskService<'_> {
         pointer: &str,
     ) -> Result<(), Vec<ValidationError>> {
         let author = self.author_of(caller, &caller.principal.subject, definition, pointer)?;
-        definition.author = self.storable(caller, &caller.principal.subject, author, definition);
+        definition.author = self.with_grant(caller, &caller.principal.subject, author, definition);
         Ok(())
     }
 
@@ -81,7 +79,7 @@ impl TaskService<'_> {
             let before = present.author.as_ref().map_or(&[][..], |before| &before.permissions);
             author.permissions.retain(|permission| before.contains(permission));
         }
-        definition.author = self.storable(caller, owner, author, definition);
+        definition.author = self.with_grant(caller, owner, author, definition);
         Ok(())
     }
 
@@ -112,9 +110,8 @@ impl TaskService<'_> {
         })
     }
 
-    /// The author with the owner's grant, unless the cluster still writes a format that has no authors. `definition`
-    /// still has its previous author.
-    fn storable(
+    /// The author with the owner's grant. `definition` still has its previous author.
+    fn with_grant(
         self,
         caller: &Caller,
         owner: &str,
@@ -122,14 +119,10 @@ impl TaskService<'_> {
         definition: &Definition,
     ) -> Option<Box<Author>> {
         let previous = definition.author.as_deref();
-        let author =
-            self.deps.machine.read(|replica| with_owner_grant(replica, caller, owner, previous, author))?;
-
-        let format = self.deps.machine.read(ClusterState::format);
-        // The oldest format cannot hold these builtins either, so this is a new cluster about to adopt its
-        // format.
-        let is_new_cluster = format == OLDEST && is_privileged(&definition.action);
-        (Capability::Authorship.is_in(format) || is_new_cluster).then(|| Box::new(author))
+        self.deps
+            .machine
+            .read(|replica| with_owner_grant(replica, caller, owner, previous, author))
+            .map(Box::new)
     }
 }
 

@@ -7,9 +7,7 @@ use std::collections::BTreeSet;
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::TaskId;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
-use escapement_domain::messages::command::Idempotency;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Definition;
@@ -24,7 +22,7 @@ use super::listing::TaskFilter;
 use super::successors::EarlierTasks;
 use super::view::{TaskState, TaskView};
 use super::{Occasion, TaskService};
-use crate::context::caller::{Caller, Consistency, fingerprint};
+use crate::context::caller::{Caller, Consistency};
 use crate::context::error::ServiceError;
 
 /// Maximum candidates listed for an ambiguous name.
@@ -143,12 +141,7 @@ impl<'a> TaskService<'a> {
                 put => return put.map_err(|error| error.pointing_into(node)),
             }
         }
-        if self.deps.machine.supports(Capability::TaskBatches) {
-            return Err(ServiceError::Busy);
-        }
-        // If a task with this name was deleted within the last hour, its idempotency key is still in use.
-        let checked = self.check_named(&caller, name, node, Occasion::Save).await?;
-        Ok((true, self.create_task(&caller, checked).await?))
+        Err(ServiceError::Busy)
     }
 
     /// A dry run of [`TaskService::put_task_named`], without the checks of the task's relations.
@@ -213,8 +206,7 @@ impl<'a> TaskService<'a> {
     }
 
     /// Creates the task unless another one got its name after revision `seen`. Of several concurrent creators
-    /// one wins, and the others must retry. Older formats achieve this with an idempotency key derived from
-    /// the name.
+    /// one wins, and the others must retry.
     async fn create_named(
         self,
         caller: &Caller,
@@ -223,20 +215,13 @@ impl<'a> TaskService<'a> {
         seen: u64,
     ) -> Result<TaskView, ServiceError> {
         let checked = self.check_named(caller, name, node, Occasion::Save).await?;
-        if self.deps.machine.supports(Capability::TaskBatches) {
-            let task = self.fresh_task();
-            let paused = checked.state == Some(RequestedState::Paused);
-            let create =
-                TaskChangeRequest::Create(Box::new(Draft { task, definition: checked.definition, paused }));
-            let changes = TaskChangeRequests { items: vec![("".into(), create)], seen, since: Since };
-            self.change_tasks(caller, changes).await.map_err(|unchanged| unchanged.error)?;
-            return self.view_with_warnings(caller, task).await;
-        }
-        let digest = fingerprint("", &[&node.canonical()]);
-        // No client can send such a key.
-        let key = format!("\n{name}").into();
-        let caller = Caller { idempotency: Some(Idempotency { key, digest }), ..caller.clone() };
-        self.create_task(&caller, checked).await
+        let task = self.fresh_task();
+        let paused = checked.state == Some(RequestedState::Paused);
+        let create =
+            TaskChangeRequest::Create(Box::new(Draft { task, definition: checked.definition, paused }));
+        let changes = TaskChangeRequests { items: vec![("".into(), create)], seen, since: Since };
+        self.change_tasks(caller, changes).await.map_err(|unchanged| unchanged.error)?;
+        self.view_with_warnings(caller, task).await
     }
 
     async fn check_named(

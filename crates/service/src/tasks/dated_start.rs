@@ -125,7 +125,6 @@ impl TaskService<'_> {
                           `resolve --continue` lets it run without one of them";
             return Err(ServiceError::Invalid { faults: vec![invalid("/date", detail.into())] });
         }
-        self.require(Capability::BusinessDays, "starts with `date`").await?;
         if start.replaces.is_some() {
             self.require(Capability::RunRoles, "starts with `replace`").await?;
         }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Execution;
 use escapement_domain::starts::{Hold, StartRequest};
 use escapement_domain::state::ClusterState;
@@ -63,7 +62,6 @@ impl<'a> TaskService<'a> {
         id: TaskId,
         terms: PauseTerms,
     ) -> Result<TaskView, ServiceError> {
-        self.require(Capability::StartRules, "holds").await?;
         self.operate(caller, id, Intent::OfTask(id, StartRequest::Hold(id, terms).into())).await?;
         self.paused_view(caller, id).await
     }

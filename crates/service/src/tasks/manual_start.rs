@@ -178,11 +178,6 @@ impl<'a> TaskService<'a> {
     ) -> Result<StartedJobs, ServiceError> {
         let count = start.jobs.len();
         let request = if start.has_options() {
-            self.require(
-                Capability::StartRules,
-                "starts with `key`, `delay`, `priority`, `headers`, `on` or `override_calendar`",
-            )
-            .await?;
             StartRequest::Run { task, jobs: start.jobs, override_reason: start.override_reason }.into()
         } else {
             plain_request(task, start, way)
@@ -245,7 +240,7 @@ fn authorized(caller: &Caller, task: &Task, mut start: ManualStart) -> Result<Ma
     Ok(start)
 }
 
-/// The request of a start without options, which older formats have too.
+/// The request of a start without options.
 fn plain_request(task: TaskId, start: ManualStart, way: StartSource) -> Request {
     let mut values = start.jobs.into_iter().map(|job| job.parameters);
     if way == StartSource::Bulk {

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::TaskId;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::tasks::definition::Definition;
@@ -77,7 +76,6 @@ impl<'a> TaskService<'a> {
         self.barrier().await?;
         let task = self.require_task(caller, id).await?;
         caller.may_change_task(&task)?;
-        self.require(Capability::OwnerChanges, "changing the owner of a task").await?;
 
         let present = task.definition.open_definition()?;
         let definition = self.saved_by(caller, owner, &task, &present)?;

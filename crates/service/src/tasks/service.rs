@@ -5,7 +5,6 @@ use std::sync::Arc;
 use escapement_actors::intent::{Draft, Intent};
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::{Accepted, Rejection};
 use escapement_domain::schedule::calendar::Calendar;
@@ -161,9 +160,6 @@ impl<'a> TaskService<'a> {
         id: TaskId,
         terms: PauseTerms,
     ) -> Result<TaskView, ServiceError> {
-        if terms != PauseTerms::NONE {
-            self.require(Capability::PauseTerms, "pauses with an end or a reason").await?;
-        }
         self.operate(caller, id, Intent::OfTask(id, Request::PauseTask { task: id, terms })).await?;
         self.paused_view(caller, id).await
     }

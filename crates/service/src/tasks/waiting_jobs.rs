@@ -6,7 +6,6 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::base::limits::REDEFINED_BYTES_MAX;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::{Execution, Status};
 use escapement_domain::messages::command::Request;
@@ -110,7 +109,6 @@ impl<'a> TaskService<'a> {
         let task = self.require_task(caller, id).await?;
         caller.may_operate_task(&task)?;
         caller.may_start(StartSource::Manual, &task)?;
-        self.require(Capability::RetryRules, "changes of waiting jobs").await?;
         self.check_no_older_retry(&task)?;
 
         let declared = task.definition.open_definition()?.parameters;

@@ -6,7 +6,6 @@ use escapement_actors::intent::Intent;
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::base::limits::{COMMAND_BYTES_MAX, LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX};
 use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Accepted;
@@ -200,12 +199,10 @@ impl WorkerService<'_> {
             (outcome, completion)
         }));
         let (mut outcomes, completions): (Vec<_>, Vec<_>) = prepared.await.into_iter().unzip();
-        let can_share = self.deps.machine.supports(Capability::SharedCompletions);
         let (mut shared, mut single) = (Vec::new(), Vec::new());
         for ((report, outcome), completion) in reports.iter().zip(&mut outcomes).zip(completions) {
             let is_small = report.completion.is_some_and(|it| it.text().len() <= SHARED_COMPLETION_BYTES_MAX);
-            if can_share && is_small { &mut shared } else { &mut single }
-                .extend(completion.map(|it| (outcome, it)));
+            if is_small { &mut shared } else { &mut single }.extend(completion.map(|it| (outcome, it)));
         }
         let shared =
             shared.chunks_mut(SHARED_COMPLETIONS_MAX).map(|chunk| self.complete_together(caller, chunk));
@@ -268,7 +265,7 @@ impl WorkerService<'_> {
             return Ok(Some(completion));
         };
 
-        let request = self.hand_back_request(execution, completion.token, error);
+        let request = Request::HandBack { execution, token: completion.token, reason: error, since: Since };
         Box::pin(self.execute_with_key(caller, None, Intent::Shared(request))).await?;
         outcome.is_completed = true;
         Ok(None)

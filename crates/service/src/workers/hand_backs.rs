@@ -5,10 +5,9 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Execution;
-use escapement_domain::messages::command::{AttemptOutcome, Request};
+use escapement_domain::messages::command::Request;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_formats::json;
@@ -60,16 +59,7 @@ impl<'a> WorkerService<'a> {
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
         caller.may(Permission::Work)?;
         self.held_task(caller, execution).await?;
-        let request = self.hand_back_request(execution, token, error);
+        let request = Request::HandBack { execution, token, reason: error, since: Since };
         self.submit_for_execution(caller, execution, Intent::Shared(request)).await
-    }
-
-    /// During an upgrade, the job is taken back without its reason.
-    pub(super) fn hand_back_request(self, execution: ExecutionId, token: u64, error: Arc<str>) -> Request {
-        if self.deps.machine.supports(Capability::LeaseRules) {
-            Request::HandBack { execution, token, reason: error, since: Since }
-        } else {
-            Request::CompleteAttempt { execution, token, outcome: AttemptOutcome::NotStarted }
-        }
     }
 }

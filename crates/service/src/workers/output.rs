@@ -5,7 +5,6 @@
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::hosts::protocol::{Chunk, Stream};
 use escapement_domain::messages::response::Rejection;
 use escapement_formats::json::{
@@ -109,15 +108,6 @@ impl<'a> WorkerService<'a> {
                 )
         };
         let attempt = row.attempts.last().filter(is_held).ok_or(Rejection::StaleLease)?;
-        if !self.deps.machine.supports(Capability::WorkerOutput) {
-            let detail = format!(
-                "the output of workers needs format {}: upgrade every node, and check storage.format",
-                Capability::WorkerOutput.since()
-            );
-            return Err(ServiceError::Invalid {
-                faults: vec![ValidationError { pointer: "/lines".into(), detail }],
-            });
-        }
         let now = self.now();
         let chunks = report.lines.into_iter().map(|line| line.into_chunk(now)).collect();
         self.agent_service().store_worker_output(&row, attempt, report.from.into(), chunks).await

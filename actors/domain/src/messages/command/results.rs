@@ -76,11 +76,6 @@ pub struct LeaseEnd {
 }
 
 impl AttemptResult {
-    /// Removes the symbolic links from its artifacts if a format cannot hold them. They have no content.
-    pub fn drop_links_unless_known_in(&mut self, format: u8) {
-        self.artifacts.retain(|artifact| artifact.link.is_none() || Capability::ArtifactLinks.is_in(format));
-    }
-
     /// Gives the failure of a program that has exited its last line on standard error, if a format can hold it.
     pub fn set_error_line(&mut self, line: Option<LineDigest>, format: u8) {
         if let AttemptOutcome::Failed(failure) = &mut self.outcome {

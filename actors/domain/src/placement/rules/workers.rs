@@ -32,12 +32,6 @@ impl ClusterState {
         self.workers.iter().any(|((id, _), worker)| *id == node && worker.condition != Condition::Lost)
     }
 
-    /// Whether a worker's slots and capabilities can change while it runs.
-    #[must_use]
-    pub fn can_reconfigure_workers(&self) -> bool {
-        self.supports(Capability::WorkerReconfiguration)
-    }
-
     /// Whether joining again with these slots and capabilities would change a worker.
     #[must_use]
     pub fn would_reconfigure(
@@ -47,7 +41,7 @@ impl ClusterState {
         offers: &WorkerCapabilities,
     ) -> bool {
         let differs = |worker: &Worker| worker.slots != slots || worker.offers != *offers;
-        self.can_reconfigure_workers() && self.workers.get(&worker).is_some_and(differs)
+        self.supports(Capability::WorkerReconfiguration) && self.workers.get(&worker).is_some_and(differs)
     }
 
     pub(crate) fn evolve_capacity(

@@ -411,7 +411,7 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     let reason = retry.and_then(|it| it.override_calendar);
     let caller = call.writer(node.filter(|_| reason.is_some() || !correction.is_empty()))?;
 
-    let service = call.service.overriding_calendars(&caller, reason.as_deref()).await?;
+    let service = call.service.overriding_calendars(&caller, reason.as_deref())?;
     let service = service.correcting(correction).await?;
     let row = service.execution_service().retry_execution(&caller, call.execution()?, is_forced).await?;
     let row = await_end(&call, &caller, row, wait).await;

@@ -10,6 +10,7 @@ use escapement_domain::base::identifier::TaskId;
 use escapement_domain::monitoring::monitor::MonitorState;
 use escapement_responses::List;
 use escapement_responses::monitors::Monitor;
+use escapement_service::monitoring::monitors::NOT_A_MONITOR;
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{Paging, ReadConsistency};
@@ -61,6 +62,6 @@ pub(crate) async fn get(call: Call) -> HandlerResult {
     let (monitors, task) = (call.service.monitor_service(), call.task()?);
     match monitors.monitor(&caller, task).await? {
         Some(monitor) => Ok(HttpResponse::Ok().json(Monitor::from(monitor))),
-        None => Err(Problem::not_found(monitors.why_not_a_monitor(&caller, task))),
+        None => Err(Problem::not_found(NOT_A_MONITOR)),
     }
 }

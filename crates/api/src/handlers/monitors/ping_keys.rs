@@ -27,8 +27,8 @@ async fn task_address(call: &Call, rotate: bool) -> HandlerResult {
         .task_ping_keys(&caller, call.task()?, &require_secret(call)?, rotate)
         .await?;
     let url_of = |key: &String| format!("{}/ping/{key}", call.site());
-    let url = keys.signed.as_ref().or(keys.uuid.as_ref()).map(url_of).unwrap_or_default();
-    Ok(HttpResponse::Ok().json(PingAddress { url, uuid_url: keys.uuid.as_ref().map(url_of) }))
+    let url = url_of(keys.signed.as_ref().unwrap_or(&keys.uuid));
+    Ok(HttpResponse::Ok().json(PingAddress { url, uuid_url: Some(url_of(&keys.uuid)) }))
 }
 
 async fn tenant_key(call: &Call, rotate: bool) -> HandlerResult {

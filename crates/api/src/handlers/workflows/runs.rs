@@ -159,7 +159,7 @@ pub(crate) async fn retry(call: Call, body: Content) -> HandlerResult {
     let has_fields = from.is_some() || failed_cases || override_calendar.is_some() || !correction.is_empty();
     let caller = call.writer(node.filter(|_| has_fields))?;
 
-    let service = call.service.overriding_calendars(&caller, override_calendar.as_deref()).await?;
+    let service = call.service.overriding_calendars(&caller, override_calendar.as_deref())?;
     let service = service.correcting(correction).await?;
     let run = match (service.workflow_service(), call.run()?) {
         (workflows, id) if failed_cases => workflows.retry_failed_cases(&caller, id, from.as_deref()).await?,

@@ -148,19 +148,9 @@ impl<'a> AccessService<'a> {
         caller.may(Permission::ManageTokens)?;
         may_get_secret(caller, &input.roles)?;
         api_key_name(&input.name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        self.require(Capability::Secrets, "API keys").await?;
         self.await_readable(Consistency::Linearizable).await?;
         self.may_name_key(caller, &input.name, "choose another name")?;
-        if input.limits != KeyLimits::default() {
-            self.require(Capability::KeyLimits, "API keys that are limited to queues, labels or calls")
-                .await?;
-        }
-        if !input.limits.host_labels.is_empty() {
-            self.require(Capability::Agents, "API keys that are limited to host labels").await?;
-        }
-        let is_recorded = self.deps.machine.supports(Capability::KeyCreators);
-        let unvouched =
-            input.roles.iter().filter(|role| is_recorded && !self.vouches_for(caller, role.name()));
+        let unvouched = input.roles.iter().filter(|role| !self.vouches_for(caller, role.name()));
         let unvouched_roles = unvouched.map(|role| role.name().into()).collect();
         let text = ApiKeyText::fresh(self.entropy());
         let key = ApiKey {
@@ -310,7 +300,6 @@ impl<'a> AccessService<'a> {
         owned: OwnedTasks,
     ) -> Result<(), ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        self.require(Capability::Secrets, "API keys").await?;
         if owned == OwnedTasks::Refuse {
             let (tasks, names) = self.tasks_of_key(caller, name).await?;
             if !tasks.is_empty() {

@@ -263,3 +263,46 @@ impl AccessService<'_> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use escapement_actors::dispatcher::order_of;
+    use escapement_actors::intent::{Draft, Intent};
+    use escapement_domain::base::identifier::TaskId;
+    use escapement_domain::encoding::codec::Since;
+    use escapement_domain::tasks::trigger::Trigger;
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{TestNode, caller};
+
+    fn report(parameters: &Value) -> Action {
+        let parameters = Some(parameters.to_string());
+        Action::Builtin { operation: Operation::Report { since: Since }, parameters }
+    }
+
+    /// Early releases recorded no author.
+    #[actix_web::test]
+    async fn a_report_without_an_author_keeps_the_rights_of_its_parameters_and_no_more() {
+        let node = TestNode::newest();
+        let ada = caller("ada", "acme", &[Role::Admin]);
+        let saved = json!({ "notification": "office" });
+        let definition = Definition::new("weekly", Trigger::Manual, report(&saved));
+        let draft = Draft { task: TaskId(7), definition, paused: false };
+        node.execute(&ada, Intent::CreateTask(Box::new(draft))).await.expect("created");
+        let started = node.service.task_service().start_job(&ada, TaskId(7), None).await.expect("started");
+        let authorize = |parameters: Value| {
+            let mut order = node.machine.read(|state| {
+                order_of(state, state.execution(started.first.id).expect("open"), 1).expect("an order")
+            });
+            order.action = report(&parameters);
+            node.service.access_service().authorize_builtin(&order, &CustomRoles::default())
+        };
+
+        assert_eq!(authorize(saved), Ok(()));
+        let refused = authorize(json!({ "notification": "deploy" })).expect_err("another notification");
+        assert!(refused.contains("notifications.manage"), "{refused}");
+        let refused = authorize(json!({ "compliance": true })).expect_err("the audit log");
+        assert!(refused.contains("audit.read"), "{refused}");
+    }
+}

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Rejection;
@@ -145,7 +144,6 @@ impl<'a> AccessService<'a> {
         if self.deps.machine.read(is_limited) {
             return Err(invalid("/subject", "this API key is limited to labels or queues, which a grant cannot widen; create a key with `--no-role`".into()));
         }
-        self.require(Capability::Grants, "grants").await?;
         grant.is_vouched = self.vouches_for(caller, &grant.role);
         let is_new = self.grants(caller).await?.iter().all(|(other, _)| **other != *name);
         let request = SecurityRequest::PutGrant { name: name.into(), grant, since: Since };
@@ -173,7 +171,6 @@ impl<'a> AccessService<'a> {
     #[boxed('a)]
     pub async fn revoke_grant(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        self.require(Capability::Grants, "grants").await?;
         let request = SecurityRequest::RevokeGrant { name: name.into(), since: Since };
         self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
     }

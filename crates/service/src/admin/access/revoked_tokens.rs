@@ -7,7 +7,6 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::tenants::rules::security::RevokedToken;
@@ -44,7 +43,6 @@ impl<'a> AccessService<'a> {
         expires_at: Option<Timestamp>,
     ) -> Result<(), ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        self.require(Capability::RevokedTokens, "revoked tokens").await?;
         let request = SecurityRequest::RevokeToken { id: id.into(), expires_at, since: Since };
         self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
     }

@@ -3,7 +3,7 @@
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::{OLDEST, Since};
+use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::tenants::security::SecurityRequest;
 use escapement_domain::tenants::session::{EndedSession, SessionId};
@@ -14,12 +14,10 @@ use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 
 impl<'a> AccessService<'a> {
-    /// Whether every node reads session cookies. A new cluster has the oldest format until it adopts the current one.
+    /// Whether every node reads session cookies.
     #[must_use]
     pub fn supports_sessions(self) -> bool {
-        self.deps
-            .machine
-            .read(|replica| replica.format() == OLDEST || Capability::SignOuts.is_in(replica.format()))
+        self.deps.machine.supports(Capability::SignOuts)
     }
 
     /// Ends one of the caller's sessions. Each node rejects its cookie once it has applied that.

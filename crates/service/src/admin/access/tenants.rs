@@ -2,7 +2,6 @@
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Accepted;
@@ -23,7 +22,6 @@ impl<'a> AccessService<'a> {
     #[boxed('a)]
     pub async fn delete_tenant(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageCluster)?;
-        self.require(Capability::TenantDeletion, "deletions of tenants").await?;
         self.barrier().await?;
         let will_be_rejected = self.deps.machine.read(|replica| {
             replica

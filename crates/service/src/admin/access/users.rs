@@ -50,7 +50,6 @@ impl<'a> AccessService<'a> {
         if subject == caller.principal.subject {
             return Err(invalid("/subject", "you cannot disable yourself: ask another administrator".into()));
         }
-        self.require(Capability::DisabledUsers, "disabled users").await?;
         if !kept_keys.is_empty() {
             self.require(Capability::KeySuspensions, "suspended API keys").await?;
         }
@@ -85,7 +84,6 @@ impl<'a> AccessService<'a> {
     #[boxed('a)]
     pub async fn enable_user(self, caller: &Caller, subject: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        self.require(Capability::DisabledUsers, "disabled users").await?;
         let request = SecurityRequest::EnableUser { subject: subject.into(), since: Since };
         self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
     }

@@ -7,16 +7,13 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::TenantId;
-use escapement_domain::messages::command::{Idempotency, Request};
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::starts::{BackfillValues, StartRequest, StartSource};
 use escapement_domain::tasks::change::Subject;
-use escapement_domain::tasks::definition::Overlap;
 
 use super::suppressed::Findings;
-use super::undo::refusal;
 use super::{ChangeService, LoggedChange, SuppressedOccurrences, Undone};
-use crate::context::caller::{Caller, fingerprint};
+use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 
 /// The searches of one request, while other requests start backfills of the same tasks.
@@ -42,9 +39,9 @@ impl<'a> ChangeService<'a> {
 
             subjects.clear();
             for mut occurrences in suppressed {
-                match self.start_catch_up(caller, change.id, &occurrences, as_of).await {
+                match self.start_catch_up(caller, &occurrences, as_of).await {
                     Ok(()) => occurrences.is_backfilled = true,
-                    Err(ServiceError::Rejected(Rejection::Overtaken { .. } | Rejection::KeyReused)) => {
+                    Err(ServiceError::Rejected(Rejection::Overtaken { .. })) => {
                         subjects.push(Subject::Task(occurrences.task));
                         continue;
                     }
@@ -67,28 +64,20 @@ impl<'a> ChangeService<'a> {
     async fn start_catch_up(
         self,
         caller: &Caller,
-        change: u64,
         occurrences: &SuppressedOccurrences,
-        as_of: Option<u64>,
+        as_of: u64,
     ) -> Result<(), ServiceError> {
         let task = occurrences.task;
         let instants = occurrences.instants.clone();
-        let mut caller = Caller { idempotency: None, ..caller.clone() };
-        let request = if let Some(as_of) = as_of {
-            StartRequest::CatchUp { task, instants, concurrency: 1, as_of, values: BackfillValues::default() }
-                .into()
-        } else if self.task_service().require_task(&caller, task).await?.rules.overlap == Overlap::Allow {
-            // Requests that have read the same backfills have one key and different digests, so only the first is accepted.
-            let key = format!("\n\nundo {change} {task} {}", occurrences.fence).into();
-            let digest = fingerprint("", &[&self.entropy().bits().to_string()]);
-            caller.idempotency = Some(Idempotency { key, digest });
-            Request::Backfill { task, instants, concurrency: 1 }
-        } else {
-            return Err(refusal(
-                "before format 24 a backfill ignores `overlap`; finish the upgrade, or use `escapement task backfill`".into(),
-            ));
+        let caller = Caller { idempotency: None, ..caller.clone() };
+        let request = StartRequest::CatchUp {
+            task,
+            instants,
+            concurrency: 1,
+            as_of,
+            values: BackfillValues::default(),
         };
         caller.may_start(StartSource::CatchUp, &self.task_service().require_task(&caller, task).await?)?;
-        self.execute(&caller, Intent::OfTask(task, request)).await.map(drop)
+        self.execute(&caller, Intent::OfTask(task, request.into())).await.map(drop)
     }
 }

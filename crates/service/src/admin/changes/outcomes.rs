@@ -63,8 +63,6 @@ pub(super) struct Outcomes {
     was_paused: Option<bool>,
     /// When it was first resumed since the change.
     pub(super) resumed_at: Option<Timestamp>,
-    /// The sequence at which it last started a backfill or was created.
-    pub(super) fence: u64,
 }
 
 impl Outcomes {
@@ -94,7 +92,6 @@ impl Outcomes {
             Event::TaskOccurrenceChanged { at, .. } | Event::TaskMoved { at, .. } => {
                 _ = self.overridden.insert(*at)
             }
-            Event::BackfillStarted { .. } | Event::TaskCreated { .. } => self.fence = record.header.sequence,
             _ => {}
         }
     }

@@ -11,7 +11,6 @@ use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::base::limits::BACKFILL_INSTANTS_MAX;
 use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::event::Event;
 use escapement_domain::monitoring::monitor::grace_of;
 use escapement_domain::schedule::calendar::Calendar;
@@ -48,8 +47,6 @@ pub struct SuppressedOccurrences {
     pub has_more: bool,
     /// Whether a backfill of them has started.
     pub is_backfilled: bool,
-    /// See [`Outcomes::fence`].
-    pub(super) fence: u64,
 }
 
 /// The result of a search.
@@ -59,8 +56,8 @@ pub(super) struct Findings {
     pub(super) notes: Vec<String>,
     /// Whether occurrences are left out because it is unknown if they have run.
     pub(super) has_unknown: bool,
-    /// The sequence through which the log was read; `None` in a format without catch-ups.
-    pub(super) as_of: Option<u64>,
+    /// The sequence through which the log was read.
+    pub(super) as_of: u64,
 }
 
 type Calendars = BTreeMap<Arc<str>, Arc<Calendar>>;
@@ -283,7 +280,6 @@ impl Search {
                 instants,
                 has_more,
                 is_backfilled: false,
-                fence: own.fence,
             });
         }
         Ok(())
@@ -371,7 +367,7 @@ impl<'a> ChangeService<'a> {
         ids.extend(sequel.stand_ins.values().flat_map(BTreeMap::keys));
         let now = self.now();
         let mut search = self.deps.machine.read(|replica| {
-            let as_of = replica.supports(Capability::StartRules).then(|| replica.head(tenant).sequence);
+            let as_of = replica.head(tenant).sequence;
             Search {
                 caller: caller.clone(),
                 tenant,

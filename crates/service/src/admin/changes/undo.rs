@@ -10,7 +10,6 @@ use escapement_boxed::boxed;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Status;
 use escapement_domain::placement::ConcurrencyLimit;
 use escapement_domain::state::ClusterState;
@@ -92,7 +91,6 @@ impl<'a> ChangeService<'a> {
         let Some(tenant) = self.tenant_number(caller.tenant()).filter(|_| !parts.is_empty()) else {
             return Ok(None);
         };
-        self.require(Capability::ChangeHistory, "undoing changes").await?;
 
         let subjects = Vec::from_iter(parts.iter().map(|part| part.subject.clone()));
         let at = change.at;

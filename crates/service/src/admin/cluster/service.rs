@@ -43,7 +43,7 @@ pub trait Cluster: Send + Sync + 'static {
     ) -> BoxFuture<'static, crate::tasks::secrets::master_keys::MemberKeys> {
         Box::pin(std::future::ready(BTreeMap::new()))
     }
-    /// Requests the disk usage that the status has no fields for. Members of older releases report none.
+    /// Requests the disk usage that the status has no fields for.
     fn other_disk_use(&self) -> BoxFuture<'static, BTreeMap<NodeId, OtherDiskUse>> {
         Box::pin(std::future::ready(BTreeMap::new()))
     }

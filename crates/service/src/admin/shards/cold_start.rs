@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use escapement_actors::concurrency;
 use escapement_actors::intent::Intent;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::ShardCheck;
@@ -48,11 +47,10 @@ impl ShardService<'_> {
         self.peers().into_iter().filter(|shard| !verdicts.contains_key(shard)).collect()
     }
 
-    /// Returns whether it is recorded. An older format has no such event.
+    /// Returns whether it is recorded.
     async fn record_check(self, shard: Arc<str>, check: ShardCheck) -> bool {
         let intent = Intent::Shared(Request::CheckShard { shard, check, since: Since });
-        self.deps.machine.supports(Capability::TokenOffset)
-            && self.execute_with_key(&shard_caller(&self.deps.name), None, intent).await.is_ok()
+        self.execute_with_key(&shard_caller(&self.deps.name), None, intent).await.is_ok()
     }
 }
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::{Location, ShardRequest, ShardStep};
@@ -146,7 +145,6 @@ impl<'a> ShardService<'a> {
             },
         };
         if chosen != *own {
-            self.require(Capability::Shards, "shards").await?;
             let step = ShardStep::Assign(chosen);
             self.commit(&shard_caller(own), ShardRequest { tenant: tenant.into(), epoch: 0, step }).await?;
         }

@@ -130,7 +130,6 @@ impl<'a> ShardService<'a> {
         caller.may(Permission::ManageCluster)?;
         let bytes = STANDARD.decode(&input.step).map_err(|_| invalid("/step", "expected Base64"))?;
         let step = decode_step(&bytes).map_err(|error| invalid("/step", error.to_string()))?;
-        self.require(Capability::Shards, "imports of tenants").await?;
         let is_again = input.again == Some(true);
         if !is_again {
             self.require(Capability::RunRoles, "imports without `--again`").await?;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::{CLUSTER_TENANT, ClusterState};
@@ -154,10 +153,6 @@ impl<'a> ShardService<'a> {
     /// On its source, lets a move continue without the artifacts that cannot be sent.
     pub(super) async fn force_move(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         let (epoch, _) = self.current_move(caller, tenant).await?;
-        // An older format never waits for them.
-        if !self.deps.machine.supports(Capability::MoveStalls) {
-            return Ok(());
-        }
         self.commit(caller, ShardRequest { tenant: tenant.into(), epoch, step: ShardStep::Force(Since) })
             .await
     }
@@ -230,7 +225,6 @@ impl<'a> ShardService<'a> {
 
     async fn current_move(self, caller: &Caller, tenant: &str) -> Result<(u64, Place), ServiceError> {
         caller.may(Permission::ManageCluster)?;
-        self.require(Capability::Shards, "moves of tenants").await?;
         self.barrier().await?;
         self.deps.machine.read(|replica| match replica.location(tenant) {
             Location::Unknown => Err(ServiceError::NoSuchTenant),

@@ -14,7 +14,6 @@ use escapement_boxed::boxed;
 use escapement_domain::base::identifier::NodeId;
 use escapement_domain::base::limits::ACTIVITIES_PER_COMMAND_MAX;
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::{Idempotency, Request};
 use escapement_domain::state::CLUSTER_TENANT;
@@ -191,11 +190,8 @@ impl<'a> AuditService<'a> {
 
     /// Queues a caller's read of an execution's output or artifacts.
     pub fn note_execution_read(self, caller: &Caller, row: &ExecutionRow, is_artifact: bool) {
-        if self.deps.machine.supports(Capability::ReadActivities) {
-            let kind =
-                ActivityKind::ExecutionRead { is_artifact, of: Some((row.task, row.id)), since: Since };
-            self.note_in(caller.tenant(), caller, kind);
-        }
+        let kind = ActivityKind::ExecutionRead { is_artifact, of: Some((row.task, row.id)), since: Since };
+        self.note_in(caller.tenant(), caller, kind);
     }
 
     /// Queues a change of a node's token verification keys; `source` is their file or URL.
@@ -244,7 +240,6 @@ impl<'a> AuditService<'a> {
         at: Timestamp,
         key: &str,
     ) -> Result<(), ServiceError> {
-        self.require(Capability::RepairActivities, "repairs").await?;
         let activity = Activity {
             kind,
             tenant: CLUSTER_TENANT.into(),
@@ -264,7 +259,6 @@ impl<'a> AuditService<'a> {
         batch: &[Activity],
         key: &str,
     ) -> Result<(), ServiceError> {
-        self.require(Capability::Activities, "activities").await?;
         let subject = node_subject(node);
         let idempotency = Idempotency { key: key.into(), digest: fingerprint(&subject, &[key]) };
         let caller = Caller {

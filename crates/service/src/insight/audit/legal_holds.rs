@@ -4,10 +4,8 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
-use escapement_domain::messages::response::Rejection;
 use escapement_domain::tenants::legal_hold::{LegalHold, LegalHoldRequest};
 use escapement_domain::tenants::rules::legal_holds::PlacedHold;
 use escapement_formats::json::ValidationError;
@@ -43,7 +41,6 @@ impl<'a> AuditService<'a> {
     ) -> Result<(LegalHoldView, bool), ServiceError> {
         caller.may(Permission::ManageLegalHolds)?;
         legal_hold_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        self.require(Capability::LegalHolds, "legal holds").await?;
         if let Some(task) = hold.task
             && self.task_service().require_task(caller, task).await.is_err()
         {
@@ -76,9 +73,6 @@ impl<'a> AuditService<'a> {
     #[boxed('a)]
     pub async fn release_legal_hold(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageLegalHolds)?;
-        if !self.deps.machine.supports(Capability::LegalHolds) {
-            return Err(Rejection::NoSuchLegalHold { name: name.into(), since: Since }.into());
-        }
         let request = LegalHoldRequest::Release { name: name.into(), since: Since };
         self.execute(caller, Intent::Shared(Request::LegalHold(request))).await.map(drop)
     }

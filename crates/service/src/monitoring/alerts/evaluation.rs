@@ -7,7 +7,6 @@ use escapement_boxed::boxed;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::{Execution, Stage, Status};
 use escapement_domain::monitoring::alert::{AlertFinding, AlertRequest};
@@ -93,10 +92,8 @@ impl<'a> AlertService<'a> {
             let request = AlertRequest::Raise { name: name.clone(), version, finding, since: Since };
             self.submit_alert_request(&caller, request).await?;
         }
-        let has_reasons = self.deps.machine.supports(Capability::AlertSettlement);
         for execution in stored.raised.into_keys().filter(|known| !present.contains(known)) {
             let reason = match execution.zip(on_running_time) {
-                _ if !has_reasons => None,
                 Some((execution, rule)) => self.running_time_text(&caller, rule, execution).await?,
                 None => text.clone(),
             };

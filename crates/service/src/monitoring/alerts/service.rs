@@ -5,7 +5,6 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Rejection;
@@ -14,9 +13,8 @@ use escapement_domain::monitoring::rules::alerts::StoredAlert;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
-use super::evaluation::alerts_caller;
 use super::input::alert_name;
-use super::{AlertMetric, AlertRule, AlertService};
+use super::{AlertRule, AlertService};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 
@@ -60,19 +58,6 @@ impl<'a> AlertService<'a> {
         caller.may(Permission::ManageNotifications)?;
         alert_name(name)
             .map_err(|invalid: ValidationError| ServiceError::Invalid { faults: vec![invalid] })?;
-        self.require(Capability::AlertRules, "alert rules").await?;
-        let capability = match rule.metric().map(|rule| rule.figure) {
-            Some(AlertMetric::DiskFullIn) => Capability::DiskForecast,
-            Some(AlertMetric::StartDelay) => Capability::WaitNotes,
-            Some(_) => Capability::AlertRules,
-            None if rule.result().is_some_and(|it| !it.is_duration && it.within.is_none()) => {
-                Capability::ResultAlerts
-            }
-            None => Capability::ResourceAlerts,
-        };
-        let such = if capability == Capability::ResourceAlerts { "such " } else { "" };
-        self.require(capability, &format!("{such}alert rules on `{}`", rule.figure())).await?;
-        self.settle_in_older_format(caller.tenant(), name).await?;
         let rule = rule.to_stored().map_err(|error| ServiceError::internal(error.to_string()))?;
         let request = AlertRequest::Put { name: name.into(), rule: rule.into(), since: Since };
         self.submit_alert_request(caller, request).await?;
@@ -122,24 +107,7 @@ impl<'a> AlertService<'a> {
     #[boxed('a)]
     pub async fn delete_alert(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageNotifications)?;
-        if !self.deps.machine.supports(Capability::AlertRules) {
-            return Err(no_such(name));
-        }
-        self.settle_in_older_format(caller.tenant(), name).await?;
         self.submit_alert_request(caller, AlertRequest::Delete { name: name.into(), since: Since }).await
-    }
-
-    /// Resolves a rule's alerts before it is replaced or deleted, in formats whose state machine does not.
-    async fn settle_in_older_format(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
-        let is_older = !self.deps.machine.supports(Capability::AlertSettlement);
-        let Some(stored) = self.find_alert(tenant, name).filter(|_| is_older) else { return Ok(()) };
-        let version = stored.version;
-        for execution in stored.raised.into_keys() {
-            let request =
-                AlertRequest::Settle { name: name.into(), version, execution, since: Since, reason: None };
-            self.submit_alert_request(&alerts_caller(tenant, name), request).await?;
-        }
-        Ok(())
     }
 
     pub(crate) async fn submit_alert_request(

@@ -3,7 +3,7 @@
 use escapement_actors::disk_space::Level;
 use escapement_actors::ports::DiskUse;
 use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_domain::encoding::codec::Since;
 use escapement_domain::hosts::{AgentReport, AgentRequest};
 use escapement_domain::messages::command::{Programs, Request, WorkerCapabilities};
 use escapement_domain::messages::event::Event;
@@ -24,9 +24,8 @@ struct Scene {
 }
 
 impl Scene {
-    async fn start(version: u8) -> Self {
-        let node = TestNode::start();
-        node.scheduler(Request::AdoptFormat { version, since: Since });
+    async fn start() -> Self {
+        let node = TestNode::newest();
         node.worker(Programs::Any);
         let ada = caller("ada", "acme", &[Role::Admin]);
         let text =
@@ -84,7 +83,7 @@ const FAILURES: &str = r#"{"figure":"failure_rate","limit":0.4,"at_least":1}"#;
 
 #[actix_web::test]
 async fn a_rate_is_shown_and_resolved_with_its_current_value() {
-    let scene = Scene::start(VERSION).await;
+    let scene = Scene::start().await;
     scene.put(FAILURES).await.expect("saved");
     scene.node.fail(scene.run().await);
     scene.node.advance(1);
@@ -102,7 +101,7 @@ async fn a_rate_is_shown_and_resolved_with_its_current_value() {
 
 #[actix_web::test]
 async fn a_running_time_grows_until_the_execution_ends() {
-    let scene = Scene::start(VERSION).await;
+    let scene = Scene::start().await;
     scene.put(r#"{"figure":"running_time","limit":"1s"}"#).await.expect("saved");
     let run = scene.run().await;
     scene.node.advance(2_000);
@@ -121,7 +120,7 @@ async fn a_running_time_grows_until_the_execution_ends() {
 
 #[actix_web::test]
 async fn a_running_time_leaves_out_the_wait_for_a_manual_retry() {
-    let scene = Scene::start(VERSION).await;
+    let scene = Scene::start().await;
     scene.put(r#"{"figure":"running_time","limit":"5s"}"#).await.expect("saved");
     let run = scene.run().await;
     scene.node.fail(run);
@@ -135,22 +134,20 @@ async fn a_running_time_leaves_out_the_wait_for_a_manual_retry() {
 }
 
 #[actix_web::test]
-async fn replacing_a_rule_resolves_its_alert_in_every_format() {
-    for (version, reason) in [(16, "100.0 % of 1"), (VERSION, "the rule was replaced")] {
-        let scene = Scene::start(version).await;
-        scene.put(FAILURES).await.expect("saved");
-        scene.node.fail(scene.run().await);
-        scene.node.advance(1);
-        scene.check().await;
-        scene.put(FAILURES).await.expect("replaced");
-        let settled = scene.settled().await;
-        assert!(matches!(&settled[..], [only] if only.starts_with(reason)), "{settled:?}");
-    }
+async fn replacing_a_rule_resolves_its_alert() {
+    let scene = Scene::start().await;
+    scene.put(FAILURES).await.expect("saved");
+    scene.node.fail(scene.run().await);
+    scene.node.advance(1);
+    scene.check().await;
+    scene.put(FAILURES).await.expect("replaced");
+    let settled = scene.settled().await;
+    assert!(matches!(&settled[..], [only] if only.starts_with("the rule was replaced")), "{settled:?}");
 }
 
 #[actix_web::test]
 async fn a_filling_disk_alerts_until_space_is_freed() {
-    let scene = Scene::start(VERSION).await;
+    let scene = Scene::start().await;
     scene.put(r#"{"figure":"disk_full_in"}"#).await.expect("saved");
     let sample = async |free_mib: u64, level: Level| {
         let disk = DiskStatus { used: DiskUse::default(), free: Some(free_mib << 20), level };
@@ -206,7 +203,7 @@ impl Scene {
 
 #[actix_web::test]
 async fn a_filling_disk_is_reported_without_a_rule_and_names_only_visible_tasks() {
-    let scene = Scene::start(VERSION).await;
+    let scene = Scene::start().await;
     let service = &scene.node.service;
     let alerts = service.alert_service();
     alerts.watch_disks(None);
@@ -253,7 +250,7 @@ async fn a_filling_disk_is_reported_without_a_rule_and_names_only_visible_tasks(
 #[actix_web::test]
 async fn growth_up_to_a_size_limit_warns_only_if_the_limit_does_not_fit() {
     for (limit_mib, warns) in [(4_000, false), (9_000, true)] {
-        let scene = Scene::start(VERSION).await;
+        let scene = Scene::start().await;
         scene.node.service.alert_service().watch_disks(Some(limit_mib << 20));
         for minute in 0..=180 {
             scene.sample(10 * minute).await;

@@ -4,7 +4,7 @@
 //! is authorized by that digest, so a key outlives the signing key and ends only by rotation or deletion.
 //!
 //! A task has a UUID key and, until its first rotation, a signed key: its id followed by a code. A signed key
-//! needs no stored state, so it works under every format.
+//! is valid without its digest, which the first releases did not store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,8 @@ use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::scheduling_rules::Requirement;
 use escapement_security::{Permission, code_of, is_code_of};
 
-use super::MonitorService;
 use super::pings::{ping_caller, tenant_of};
+use super::{MonitorService, NOT_A_MONITOR};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 
@@ -42,8 +42,8 @@ const MIGRATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub struct TaskPingKeys {
     /// The signed key, unless the keys were rotated.
     pub signed: Option<String>,
-    /// The UUID key, unless the cluster's format cannot store it.
-    pub uuid: Option<String>,
+    /// The UUID key.
+    pub uuid: String,
 }
 
 /// The subject of a valid key.
@@ -71,7 +71,7 @@ fn task_keys(secret: &[u8; 32], id: TaskId, generation: u32) -> Result<TaskPingK
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
     let uuid = TaskId(u128::from_be_bytes(bytes)).to_string();
-    Ok(TaskPingKeys { signed: (generation == 0).then_some(signed), uuid: Some(uuid) })
+    Ok(TaskPingKeys { signed: (generation == 0).then_some(signed), uuid })
 }
 
 /// The task of a signed key whose code is right.
@@ -92,7 +92,7 @@ impl<'a> MonitorService<'a> {
         self.execution_service().may_operate(caller, id)?;
         match self.task_service().find_task(caller.tenant(), id) {
             Some(task) if matches!(task.rules.requirement, Requirement::Queue(_)) => Ok(()),
-            Some(_) => Err(ServiceError::Unprepared { reason: self.why_not_a_monitor(caller, id) }),
+            Some(_) => Err(ServiceError::Unprepared { reason: NOT_A_MONITOR.into() }),
             None => Err(ServiceError::NoSuchTask),
         }
     }
@@ -110,11 +110,6 @@ impl<'a> MonitorService<'a> {
         rotate: bool,
     ) -> Result<TaskPingKeys, ServiceError> {
         self.pingable(caller, id).await?;
-        if rotate {
-            self.require(Capability::Monitors, "the rotation of ping URLs").await?;
-        } else if !self.deps.machine.supports(Capability::Monitors) {
-            return Ok(TaskPingKeys { uuid: None, ..task_keys(secret, id, 0)? });
-        }
         let generation = self.generation(caller, Some(id)).saturating_add(rotate.into());
         self.issue_task_keys(caller, id, secret, generation).await
     }
@@ -131,7 +126,6 @@ impl<'a> MonitorService<'a> {
         rotate: bool,
     ) -> Result<String, ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        self.require(Capability::Monitors, "ping keys").await?;
         self.barrier().await?;
         let generation = self.generation(caller, None).saturating_add(rotate.into());
         // A tenant that is created again must not get the key of the deleted one.
@@ -170,9 +164,7 @@ impl<'a> MonitorService<'a> {
             return Err(ServiceError::NoSuchTask);
         }
         // The key is valid without its digest, so a failure must not cost the ping.
-        if self.deps.machine.supports(Capability::Monitors)
-            && let Err(error) = self.issue_task_keys(&caller, id, secret, 0).await
-        {
+        if let Err(error) = self.issue_task_keys(&caller, id, secret, 0).await {
             tracing::warn!(task = %id, %error, "cannot store a ping key; it will not survive a new signing key");
         }
         Ok(PingTarget { tenant, task: Some(id) })
@@ -182,6 +174,7 @@ impl<'a> MonitorService<'a> {
     /// backup covers jobs that rarely ping. Returns once all are stored.
     #[boxed('a)]
     pub async fn store_migrated_ping_keys(self, secret: &[u8; 32]) {
+        // The migration begins when a cluster with older data adopts the format.
         let is_migrated = |replica: &ClusterState| {
             replica.supports(Capability::Monitors) && !replica.monitors().is_migrating()
         };
@@ -223,7 +216,7 @@ impl<'a> MonitorService<'a> {
         generation: u32,
     ) -> Result<TaskPingKeys, ServiceError> {
         let keys = task_keys(secret, id, generation)?;
-        let digests = keys.signed.iter().chain(&keys.uuid).map(|key| digest_of(key)).collect();
+        let digests = keys.signed.iter().chain([&keys.uuid]).map(|key| digest_of(key)).collect();
         self.store_digests(caller, Some(id), generation, digests).await?;
         Ok(keys)
     }
@@ -243,5 +236,35 @@ impl<'a> MonitorService<'a> {
         }
         let request = Request::Monitor(MonitorRequest::IssueKeys { task, generation, digests, since: Since });
         self.execute_with_key(caller, None, Intent::Shared(request)).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_domain::encoding::codec::VERSION;
+    use escapement_formats::json;
+    use escapement_security::Role;
+
+    use super::*;
+    use crate::testing::{TestNode, caller};
+
+    #[actix_web::test]
+    async fn the_signed_key_of_an_early_release_works_without_its_secret_after_the_migration() {
+        let node = TestNode::start();
+        let ada = caller("ada", "acme", &[Role::Admin]);
+        let text = br#"{"name":"old","trigger":{"type":"interval","every":"1h"},"queue_timeout":"5m",
+            "action":{"type":"queue","queue":"pings"}}"#;
+        let tasks = node.service.task_service();
+        let checked = tasks.check_new(&ada, json::parse(text).expect("JSON"), "").expect("valid");
+        let task = tasks.create_task(&ada, checked).await.expect("created").id;
+        let secret = [7; 32];
+        let signed = task_keys(&secret, task, 0).expect("derived").signed.expect("not rotated");
+
+        node.scheduler(Request::AdoptFormat { version: VERSION, since: Since });
+        let monitors = node.service.monitor_service();
+        monitors.ping_target(&signed, None).await.expect_err("its digest is not stored yet");
+
+        monitors.store_migrated_ping_keys(&secret).await;
+        assert_eq!(monitors.ping_target(&signed, None).await.expect("stored").task, Some(task));
     }
 }

@@ -12,7 +12,7 @@ pub use self::keys::{PING_SECRET_PURPOSE, PingTarget, TENANT_KEY_LENGTH, TaskPin
 pub use self::overview::{MonitorOverview, MonitorQuery, OVERVIEW_MONITORS_MAX};
 pub use self::pings::{PING_BODY_BYTES_MAX, PingReport, ping_caller};
 pub use self::tail::OutputTail;
-pub use self::views::MonitorView;
+pub use self::views::{MonitorView, NOT_A_MONITOR};
 
 crate::context::feature::feature_service! {
     /// Monitors: jobs that run elsewhere and report by pings.

@@ -9,7 +9,6 @@ use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::base::json::quoted;
 use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::failure::{Failure, FailureClass};
 use escapement_domain::messages::command::Request;
@@ -107,7 +106,7 @@ impl<'a> MonitorService<'a> {
     ) -> Result<(), ServiceError> {
         let task = self.task_service().require_task(caller, id).await?;
         caller.may_operate_task(&task)?;
-        if monitor::grace_of(&task.rules).is_none() || !self.deps.machine.supports(Capability::Monitors) {
+        if monitor::grace_of(&task.rules).is_none() {
             return self.ping_queued(caller, &task, report).await;
         }
         let outcome = match report.signal {

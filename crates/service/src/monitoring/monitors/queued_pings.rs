@@ -1,5 +1,4 @@
-//! Pings of tasks that are not monitors: those on a worker's queue, and all tasks while the cluster's format
-//! has no monitors.
+//! Pings of tasks that are not monitors, but wait in a worker's queue.
 //!
 //! A ping acts as an external worker. It takes a queued execution, and completes it.
 
@@ -8,7 +7,6 @@ use std::time::Duration;
 use escapement_actors::intent::Intent;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::{Holder, Stage};
 use escapement_domain::messages::command::{AttemptOutcome, ExecutionClaim, OccurrenceOverride, Request};
@@ -19,8 +17,8 @@ use escapement_domain::tasks::scheduling_rules::Requirement;
 use escapement_domain::tasks::state::Task;
 use escapement_security::Permission;
 
-use super::MonitorService;
 use super::pings::{PingReport, Signal, failure, stored};
+use super::{MonitorService, NOT_A_MONITOR};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 
@@ -43,8 +41,7 @@ impl MonitorService<'_> {
             return Err(ServiceError::NoSuchTask);
         }
         let Some(signal) = report.signal else {
-            let reason =
-                format!("only a monitor stores log messages: {}", self.why_not_a_monitor(caller, task.id));
+            let reason = format!("only a monitor stores log messages: {NOT_A_MONITOR}");
             return Err(ServiceError::Unprepared { reason });
         };
         let id = task.id;
@@ -130,7 +127,6 @@ impl MonitorService<'_> {
         if let Some(token) = token {
             return Ok((execution, token));
         }
-        self.require(Capability::Secrets, "pings").await?;
         let taking = ExecutionClaim { execution, worker: WORKER.into(), lease, since: Since };
         match self.execute(caller, Intent::OfTask(task, Request::Take(taking))).await?.accepted {
             Accepted::Leased(leased) => leased.first().copied().ok_or(ServiceError::Behind),

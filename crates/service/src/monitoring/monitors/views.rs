@@ -5,8 +5,7 @@ use std::sync::Arc;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
-use escapement_domain::monitoring::monitor::{Monitor, MonitorState, grace_of};
+use escapement_domain::monitoring::monitor::{Monitor, MonitorState};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::coming::Fires;
 use escapement_domain::tasks::state::Task;
@@ -15,6 +14,10 @@ use escapement_security::Permission;
 use super::MonitorService;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
+
+/// Says that a task has no monitor, and what to do about it.
+pub const NOT_A_MONITOR: &str =
+    "this task is not a monitor; create one with `escapement task create NAME --monitor --every 1h`";
 
 /// A monitor as a client sees it.
 #[derive(Clone, Debug)]
@@ -56,20 +59,6 @@ impl<'a> MonitorService<'a> {
         })
     }
 
-    /// Explains why a task has no monitor, and what to do about it.
-    #[must_use]
-    pub fn why_not_a_monitor(self, caller: &Caller, id: TaskId) -> String {
-        let task = self.task_service().find_task(caller.tenant(), id);
-        if task.is_some_and(|task| grace_of(&task.rules).is_some()) {
-            return format!(
-                "this task becomes a monitor when the cluster has adopted storage format {}",
-                Capability::Monitors.since()
-            );
-        }
-        "this task is not a monitor; create one with `escapement task create NAME --monitor --every 1h`"
-            .into()
-    }
-
     /// Returns the monitor of a task; `None` if the task is not a monitor.
     ///
     /// # Errors
@@ -98,7 +87,6 @@ impl<'a> MonitorService<'a> {
         limit: usize,
     ) -> Result<Vec<MonitorView>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
-        self.require(Capability::Monitors, "monitor states").await?;
         self.await_readable(caller.consistency).await?;
         self.deps.machine.read(|replica| {
             let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };

@@ -23,17 +23,12 @@ use crate::context::read_models::ExecutionRow;
 /// Subjects that a message describes in full.
 const DETAILED_SUBJECTS_MAX: usize = 20;
 /// How many subjects include output.
-pub(super) const SUBJECTS_WITH_OUTPUT: usize = 3;
+const SUBJECTS_WITH_OUTPUT: usize = 3;
 /// The causes of a failed run that a message shows, and the lines of each if there are several.
 const CAUSES_MAX: usize = 3;
 const LINES_OF_SEVERAL: usize = 3;
 /// Failing destinations that an escalation lists, and tasks whose remaining failures a recovery lists.
 const NOTES_MAX: usize = 5;
-
-/// The id of a message, which every retry keeps.
-pub(super) fn message_id(tenant: &str, name: &str, number: u64, event: &str) -> String {
-    format!("{tenant}/{name}/{number}/{event}")
-}
 
 /// A message with only what the replicated state knows. All subjects are in `more_subjects`.
 pub(super) fn outline(tenant: &str, name: &str, tracker: &Tracker, envelope: &Envelope) -> Option<Message> {
@@ -53,10 +48,10 @@ pub(super) fn outline(tenant: &str, name: &str, tracker: &Tracker, envelope: &En
     }
     firsts.append(&mut others);
     let first = firsts.first()?;
-    let id = message_id(tenant, name, envelope.number, &first.detail.event);
     Some(Message {
-        // A cluster that is restored from a backup uses the later numbers again, but not their times.
-        id: format!("{id}/{}", first.detail.at.0),
+        // Every retry keeps the id. A cluster that is restored from a backup uses the later numbers again, but not
+        // their times.
+        id: format!("{tenant}/{name}/{}/{}/{}", envelope.number, first.detail.event, first.detail.at.0),
         count,
         more_subjects: firsts.iter().map(|change| subject_of(tenant, name, change)).collect(),
         ..message_of(tenant, name, first)
@@ -341,5 +336,34 @@ impl NotificationService<'_> {
             );
             subject.output.extend(cause.first_cause.clone());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_domain::base::identifier::TaskId;
+
+    use super::*;
+
+    #[test]
+    fn an_adopted_incident_is_resolved_under_the_key_that_an_early_release_has_sent() {
+        let task = TaskId(7);
+        let key = |is_adopted| {
+            let detail = Detail {
+                event: "TaskRecovered".into(),
+                at: Timestamp(0),
+                task: Some(task),
+                execution: None,
+                name: "".into(),
+                reason: "".into(),
+            };
+            let subject = incident::Subject::of_task(task, IncidentKind::Failure);
+            let of = ChangedIncident { subject, number: 3, since: Timestamp(0), count: 1, is_adopted };
+            let change = MessageEntry { phase: incident::Phase::Resolved, detail, incident: Some(of) };
+            subject_of("acme", "pager", &change).incident.expect("it has an incident").key
+        };
+
+        assert_eq!(key(true), format!("acme/pager/{task}"));
+        assert_ne!(key(false), key(true));
     }
 }

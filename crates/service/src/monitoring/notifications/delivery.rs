@@ -11,7 +11,6 @@ use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
 use escapement_domain::base::limits::SIGNAL_REASON_BYTES_MAX;
 use escapement_domain::base::planted::Bug;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::monitoring::incident::{IncidentRequest, Log, MessageOutcome};
 use escapement_domain::state::ClusterState;
 use futures::future::join;
@@ -52,18 +51,13 @@ impl<'a> NotificationService<'a> {
         })
     }
 
-    /// Delivers a notification's messages. Returns when the notification or the cluster's format changes, and
-    /// below format 17 after each batch.
+    /// Delivers a notification's messages. Returns when the notification changes.
     ///
     /// # Errors
     /// [`ServiceError`]: call it again after a moment.
     #[boxed('a)]
     pub async fn notify_next(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
-        let has_incidents = |replica: &ClusterState| (replica.supports(Capability::Incidents)).then_some(());
-        let uses_batches = self.deps.machine.read(has_incidents).is_none();
-        if !uses_batches {
-            self.barrier().await?;
-        }
+        self.barrier().await?;
         let Some(version) = self.stored_notification(tenant, name).map(|stored| stored.version) else {
             tokio::time::sleep(PAUSE).await;
             return Ok(());
@@ -73,9 +67,7 @@ impl<'a> NotificationService<'a> {
         tokio::select! {
             biased;
             () = self.until(is_changed) => Ok(()),
-            () = self.until(has_incidents), if uses_batches => Ok(()),
-            done = self.notify_next_batch(tenant, name), if uses_batches => done,
-            done = self.serve(tenant, name, version), if !uses_batches => done,
+            done = self.serve(tenant, name, version) => done,
         }
     }
 

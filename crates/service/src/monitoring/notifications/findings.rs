@@ -1,11 +1,9 @@
-//! Matches a range of events against a notification without its incidents: for replays, and for the batch
-//! delivery below format 17.
+//! Matches a range of events against a notification without its incidents, for replays.
 //!
-//! Invariant: the same events and the same problems give the same findings on any node, so a new leader sends
-//! what its predecessor would have sent. Does not contain: clocks. Reminders about a task that keeps failing
-//! are driven by the timestamps of its events.
+//! Invariant: the same events give the same findings on any node. Does not contain: clocks. Reminders about a task
+//! that keeps failing are driven by the timestamps of its events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
@@ -16,58 +14,39 @@ use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::alert::AlertEvent;
 use escapement_domain::monitoring::incident::Detail;
-use escapement_domain::monitoring::notification::FailureStreak;
 
 use super::reasons::reason;
 use super::rule::{LATE, RECOVERED, Rule};
 
 /// Maximum findings kept per group. The rest are only counted.
 const FINDINGS_PER_GROUP_MAX: usize = 20;
-/// Groups per batch above which findings go into the last group of their event type.
+/// Groups per replay above which findings go into the last group of their event type.
 const GROUPS_MAX: usize = 20;
 /// Event types of an execution that failed permanently.
 const FAILURES: [&str; 3] = ["TaskFailed", "TaskTimedOut", "TaskLost"];
 
 /// The parts of an event that notifications need.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObservedEvent {
-    /// Its sequence number in the tenant's log.
-    pub sequence: u64,
+pub(super) struct ObservedEvent {
     /// When it happened.
-    pub at: Timestamp,
+    pub(super) at: Timestamp,
     /// Its type.
-    pub event: &'static str,
+    pub(super) event: &'static str,
     /// The task that it is about.
-    pub task: Option<TaskId>,
+    pub(super) task: Option<TaskId>,
     /// The execution that it is about.
-    pub execution: Option<ExecutionId>,
+    pub(super) execution: Option<ExecutionId>,
     /// The reason, if the event has one.
-    pub reason: String,
+    pub(super) reason: String,
     /// The alert rule that it is about.
-    pub alert: Option<Arc<str>>,
+    pub(super) alert: Option<Arc<str>>,
     /// The lateness of a scheduled execution.
     late_by: Option<Span>,
 }
 
 impl ObservedEvent {
-    /// Builds a failure event for an escalation.
-    #[must_use]
-    pub fn again(task: TaskId, execution: Option<ExecutionId>, at: Timestamp, reason: String) -> Self {
-        Self {
-            sequence: 0,
-            at,
-            event: FAILURES[0],
-            task: Some(task),
-            execution,
-            reason,
-            alert: None,
-            late_by: None,
-        }
-    }
-
     /// Reads a record.
-    #[must_use]
-    pub fn of(record: &Record) -> Self {
+    pub(super) fn of(record: &Record) -> Self {
         let event = &record.event;
         let at = record.header.at;
         let late_by = match event {
@@ -85,7 +64,6 @@ impl ObservedEvent {
             _ => (None, None),
         };
         Self {
-            sequence: record.header.sequence,
             at,
             event: event.name(),
             task: event.task().or(about.map(|(task, _)| task)),
@@ -105,141 +83,104 @@ impl From<ObservedEvent> for Detail {
     }
 }
 
-/// An event to notify about.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    /// The event.
-    pub seen: ObservedEvent,
-    /// The task's failure streak, if it has one.
-    pub problem: Option<FailureStreak>,
-}
-
 /// Findings with the same cause, which are sent as one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FindingGroup {
+pub(super) struct FindingGroup {
     /// The type of the events.
-    pub event: &'static str,
+    pub(super) event: &'static str,
     /// How many there are.
-    pub count: u64,
+    pub(super) count: u64,
     /// The first findings.
-    pub findings: Vec<Finding>,
+    pub(super) findings: Vec<ObservedEvent>,
 }
 
-/// The findings of a notification since its last delivery.
+/// The consecutive failures of a task.
+#[derive(Clone, Copy, Debug, Default)]
+struct Streak {
+    failures: u32,
+    notified_at: Option<Timestamp>,
+}
+
+/// The findings of a replay so far.
 #[derive(Debug)]
-pub struct Findings {
+pub(super) struct Findings {
     rule: Rule,
-    problems: BTreeMap<TaskId, FailureStreak>,
-    changed: BTreeSet<TaskId>,
+    streaks: BTreeMap<TaskId, Streak>,
     groups: Vec<(String, FindingGroup)>,
 }
 
 impl Findings {
-    /// Starts from the known problems.
-    #[must_use]
-    pub fn new(rule: Rule, problems: BTreeMap<TaskId, FailureStreak>) -> Self {
-        Self { rule, problems, changed: BTreeSet::new(), groups: Vec::new() }
+    /// Starts without findings or failing tasks.
+    pub(super) fn new(rule: Rule) -> Self {
+        Self { rule, streaks: BTreeMap::new(), groups: Vec::new() }
     }
 
-    /// Processes an event. `covers` returns whether a task is in the notification's scope, and
-    /// `is_acknowledged` whether it is acknowledged at that time.
-    pub fn observe(
-        &mut self,
-        observed: ObservedEvent,
-        covers: impl Fn(TaskId) -> bool,
-        is_acknowledged: impl Fn(TaskId, Timestamp) -> bool,
-    ) {
+    /// Processes an event. `covers` returns whether a task is in the notification's scope.
+    pub(super) fn observe(&mut self, observed: ObservedEvent, covers: impl Fn(TaskId) -> bool) {
         let covers_all = self.rule.tasks.is_all();
         let is_covered = |observed: &ObservedEvent| observed.task.map_or(covers_all, &covers);
         if FAILURES.contains(&observed.event) {
             if is_covered(&observed) {
-                self.fail(observed, is_acknowledged);
+                self.fail(observed);
             }
             return;
         }
         if let (Some(task), "TaskCompleted" | "TaskDeleted") = (observed.task, observed.event)
-            && let Some(problem) = self.problems.remove(&task)
+            && let Some(streak) = self.streaks.remove(&task)
+            && observed.event == "TaskCompleted"
+            && streak.notified_at.is_some()
+            && self.rule.notifies_on(RECOVERED)
         {
-            self.changed.insert(task);
-            if observed.event == "TaskCompleted"
-                && problem.told_at.is_some()
-                && self.rule.notifies_on(RECOVERED)
-            {
-                self.add_finding(ObservedEvent { event: RECOVERED, ..observed.clone() }, Some(problem));
-            }
+            self.add_finding(ObservedEvent { event: RECOVERED, ..observed.clone() });
         }
         let is_late = observed.late_by.is_some_and(|late| late >= self.rule.late_after);
         if is_late && self.rule.notifies_on(LATE) && is_covered(&observed) {
             let reason = "it started later than scheduled".into();
-            self.add_finding(ObservedEvent { event: LATE, reason, ..observed.clone() }, None);
+            self.add_finding(ObservedEvent { event: LATE, reason, ..observed.clone() });
         }
         if self.rule.notifies_on(observed.event) && is_covered(&observed) {
-            self.add_finding(observed, None);
+            self.add_finding(observed);
         }
     }
 
-    fn fail(&mut self, observed: ObservedEvent, is_acknowledged: impl Fn(TaskId, Timestamp) -> bool) {
+    fn fail(&mut self, observed: ObservedEvent) {
         let Some(task) = observed.task else { return };
         let at = observed.at;
-        let first = FailureStreak { failures: 0, since: at, told_at: None, escalated: 0 };
-        let mut problem = self.problems.get(&task).copied().unwrap_or(first);
-        problem.failures = problem.failures.saturating_add(1);
-        let is_due = problem.told_at.is_none_or(|notified| at.since(notified) >= self.rule.remind_every);
-        let should_notify = self.rule.notifies_on(observed.event)
-            && problem.failures >= self.rule.after_failures
-            && is_due
-            && !is_acknowledged(task, at);
-        if should_notify {
-            problem.told_at = Some(at);
-            problem.escalated = 0;
+        let mut streak = self.streaks.get(&task).copied().unwrap_or_default();
+        streak.failures = streak.failures.saturating_add(1);
+
+        let is_due = streak.notified_at.is_none_or(|notified| at.since(notified) >= self.rule.remind_every);
+        if self.rule.notifies_on(observed.event) && streak.failures >= self.rule.after_failures && is_due {
+            streak.notified_at = Some(at);
+            self.add_finding(observed);
         }
-        if self.problems.len() < PROBLEMS_MAX || self.problems.contains_key(&task) {
-            self.problems.insert(task, problem);
-            self.changed.insert(task);
-        }
-        if should_notify {
-            self.add_finding(observed, Some(problem));
+        if self.streaks.len() < PROBLEMS_MAX || self.streaks.contains_key(&task) {
+            self.streaks.insert(task, streak);
         }
     }
 
-    fn add_finding(&mut self, observed: ObservedEvent, problem: Option<FailureStreak>) {
+    fn add_finding(&mut self, observed: ObservedEvent) {
         let cause = cause_of(&observed);
         let is_full = self.groups.len() >= GROUPS_MAX;
         let place = self.groups.iter().position(|(known, _)| *known == cause);
         let place = place
             .or_else(|| self.groups.iter().rposition(|(_, group)| is_full && group.event == observed.event));
         let event = observed.event;
-        let finding = Finding { seen: observed, problem };
         match place {
             Some(place) => {
                 let group = &mut self.groups[place].1;
                 group.count += 1;
                 if group.findings.len() < FINDINGS_PER_GROUP_MAX {
-                    group.findings.push(finding);
+                    group.findings.push(observed);
                 }
             }
-            None => self.groups.push((cause, FindingGroup { event, count: 1, findings: vec![finding] })),
+            None => self.groups.push((cause, FindingGroup { event, count: 1, findings: vec![observed] })),
         }
     }
 
-    /// Whether there is nothing to send.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.groups.is_empty()
-    }
-
-    /// Number of tasks that started failing, failed again or recovered.
-    #[must_use]
-    pub fn changes(&self) -> usize {
-        self.changed.len()
-    }
-
-    /// Returns the groups to send and the changes to the problems.
-    #[must_use]
-    pub fn close(self) -> (Vec<FindingGroup>, Vec<(TaskId, Option<FailureStreak>)>) {
-        let problem = |task: TaskId| (task, self.problems.get(&task).copied());
-        let problems = self.changed.iter().copied().map(problem).collect();
-        (self.groups.into_iter().map(|(_, group)| group).collect(), problems)
+    /// Returns the groups to send.
+    pub(super) fn into_groups(self) -> Vec<FindingGroup> {
+        self.groups.into_iter().map(|(_, group)| group).collect()
     }
 }
 
@@ -267,7 +208,6 @@ mod tests {
 
     fn observed(event: &'static str, task: u128, minute: i64) -> ObservedEvent {
         ObservedEvent {
-            sequence: 1,
             at: Timestamp(minute * 60_000),
             event,
             task: Some(TaskId(task)),
@@ -285,15 +225,15 @@ mod tests {
     /// Processes one task's events, each at its minute, and checks which ones are notified.
     #[track_caller]
     fn check(rule: Rule, events: &[(&'static str, i64)], expected: &[(&str, i64)]) {
-        let mut found = Findings::new(rule, BTreeMap::new());
+        let mut found = Findings::new(rule);
         for (event, minute) in events {
-            found.observe(observed(event, 7, *minute), |_| true, |_, _| false);
+            found.observe(observed(event, 7, *minute), |_| true);
         }
-        let (groups, _) = found.close();
+        let groups = found.into_groups();
         let mut notified: Vec<(&str, i64)> = groups
             .iter()
             .flat_map(|group| &group.findings)
-            .map(|finding| (finding.seen.event, finding.seen.at.0 / 60_000))
+            .map(|finding| (finding.event, finding.at.0 / 60_000))
             .collect();
         notified.sort_by_key(|(_, minute)| *minute);
         assert_eq!(notified, expected);
@@ -313,29 +253,17 @@ mod tests {
 
     #[test]
     fn many_failures_with_one_cause_are_counted_in_one_group() {
-        let mut found = Findings::new(rule(&["TaskFailed"], 1), BTreeMap::new());
+        let mut found = Findings::new(rule(&["TaskFailed"], 1));
         for task in 0..500 {
             let minute = i64::try_from(task).expect("small");
-            found.observe(observed("TaskFailed", task, minute), |_| true, |_, _| false);
+            found.observe(observed("TaskFailed", task, minute), |_| true);
         }
-        found.observe(
-            ObservedEvent { reason: "disk full".into(), ..observed("TaskFailed", 501, 1) },
-            |_| true,
-            |_, _| false,
-        );
-        let (groups, problems) = found.close();
+        found.observe(ObservedEvent { reason: "disk full".into(), ..observed("TaskFailed", 501, 1) }, |_| {
+            true
+        });
+        let groups = found.into_groups();
         assert_eq!(groups.iter().map(|group| group.count).collect::<Vec<_>>(), [500, 1]);
-        assert_eq!((groups[0].findings.len(), problems.len()), (FINDINGS_PER_GROUP_MAX, 501));
-    }
-
-    #[test]
-    fn an_acknowledged_task_is_not_notified() {
-        let mut found = Findings::new(rule(&["TaskFailed"], 1), BTreeMap::new());
-        let until = |_, at: Timestamp| at < Timestamp(120_000);
-        found.observe(observed("TaskFailed", 7, 1), |_| true, until);
-        assert!(found.is_empty());
-        found.observe(observed("TaskFailed", 7, 2), |_| true, until);
-        assert!(!found.is_empty());
+        assert_eq!(groups[0].findings.len(), FINDINGS_PER_GROUP_MAX);
     }
 
     #[test]
@@ -343,9 +271,9 @@ mod tests {
         let late =
             |span| ObservedEvent { late_by: Some(Span::seconds(span)), ..observed("TaskScheduled", 7, 1) };
         for (events, seconds, expected) in [(LATE, 59, false), (LATE, 60, true), ("TaskFailed", 60, false)] {
-            let mut found = Findings::new(rule(&[events], 1), BTreeMap::new());
-            found.observe(late(seconds), |_| true, |_, _| false);
-            assert_eq!(!found.is_empty(), expected, "{events} after {seconds} s");
+            let mut found = Findings::new(rule(&[events], 1));
+            found.observe(late(seconds), |_| true);
+            assert_eq!(!found.into_groups().is_empty(), expected, "{events} after {seconds} s");
         }
     }
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::monitoring::incident::{
@@ -260,7 +259,6 @@ impl<'a> NotificationService<'a> {
         message: Option<u64>,
     ) -> Result<NotificationView, ServiceError> {
         caller.may(Permission::ManageNotifications)?;
-        self.require(Capability::Incidents, "resending messages").await?;
         self.require_notification(caller, name).await?;
         self.submit_incident_request(caller, name, IncidentRequest::Resend { message }).await?;
         self.view_notification(caller, name)?.ok_or_else(|| no_such(name))
@@ -278,7 +276,6 @@ impl<'a> NotificationService<'a> {
         message: Option<u64>,
     ) -> Result<NotificationView, ServiceError> {
         caller.may(Permission::ManageNotifications)?;
-        self.require(Capability::MessageCatchUp, "discarding messages").await?;
         self.require_notification(caller, name).await?;
         self.submit_incident_request(caller, name, IncidentRequest::Discard { message, since: Since })
             .await?;

@@ -3,7 +3,7 @@
 use super::{IncidentView, NotificationService, ProblemLink};
 
 impl NotificationService<'_> {
-    /// Returns the open incident that a link refers to, from this node's state. Always `None` below format 17.
+    /// Returns the open incident that a link refers to, from this node's state.
     #[must_use]
     pub fn linked_incident(self, link: &ProblemLink) -> Option<IncidentView> {
         let tracker = self.tracker(&link.tenant, &link.notification)?;

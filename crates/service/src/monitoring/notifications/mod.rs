@@ -6,7 +6,6 @@
 //! across retries. Does not contain: the rules of incidents and outboxes, which are in the domain.
 
 mod attempts;
-mod batches;
 mod channel;
 mod channel_url;
 mod composition;
@@ -34,7 +33,7 @@ mod warnings;
 
 pub(crate) use channel::HIDDEN;
 pub use channel::{Channel, Escalation, Routing};
-pub use findings::{Finding, FindingGroup, Findings, ObservedEvent};
+use findings::{Findings, ObservedEvent};
 pub use incidents::{DestinationView, IncidentView, UndeliveredView};
 pub use link::ProblemLink;
 pub(crate) use mail::is_address;

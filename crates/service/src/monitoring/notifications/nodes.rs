@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::monitoring::incident::{IncidentRequest, Log, NodeWatch, Signal};
 
 use super::NotificationService;
@@ -30,9 +29,7 @@ impl NotificationService<'_> {
     }
 
     fn check_nodes(self, watch: &mut NodeWatch, tenant: &str, name: &str) -> Option<IncidentRequest> {
-        // A leader of an older release would never resolve the incident.
-        let tracker =
-            self.tracker(tenant, name).filter(|_| self.deps.machine.supports(Capability::NodeIncidents))?;
+        let tracker = self.tracker(tenant, name)?;
         let members = self.deps.cluster.members();
         let monotonic = Span(u64::try_from(self.clock().monotonic().as_millis()).ok()?);
         let now = self.now();

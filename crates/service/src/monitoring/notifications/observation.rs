@@ -3,7 +3,6 @@
 //! Invariants: the position in the log advances in the same command as the incidents, so each event counts once
 //! even if the leader changes; a list is compared only after the events that it reflects, and never undoes a later one.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -173,13 +172,13 @@ impl<'a> Observer<'a> {
         let service = self.service;
         let tenant = self.caller.tenant();
         let end = service.position(tenant, self.name, Log::Tenant).unwrap_or_default();
-        let mut findings = Findings::new(self.rule.clone(), BTreeMap::new());
+        let mut findings = Findings::new(self.rule.clone());
         loop {
             let (records, has_more) = self.feed.read().await?;
             for record in records.iter().filter(|record| record.header.sequence <= end) {
                 let covers = |task| service.is_in_scope(tenant, self.name, &self.rule, Some(task));
                 if !super::signals::is_reported_by_its_run(&record.event) {
-                    findings.observe(ObservedEvent::of(record), covers, |_, _| false);
+                    findings.observe(ObservedEvent::of(record), covers);
                 }
             }
             if !has_more || self.feed.seen() >= end {
@@ -330,7 +329,7 @@ fn differs_only_in_cases(earlier: &str, later: &str) -> bool {
 /// The notices of a replay. Recoveries come last, and are left out for tasks that are failing now, so that the
 /// last message about a task is still true.
 fn replayed(findings: Findings, tracker: &Tracker) -> Vec<Signal> {
-    let (mut groups, _) = findings.close();
+    let mut groups = findings.into_groups();
     groups.shared_sort_by_key(|group| group.event == super::rule::RECOVERED);
     let kept_per_group = (SIGNALS_PER_COMMAND_MAX / groups.len().max(1)).max(1);
     let is_failing = |task| tracker.incidents().contains_key(&Subject::of_task(task, IncidentKind::Failure));
@@ -339,11 +338,11 @@ fn replayed(findings: Findings, tracker: &Tracker) -> Vec<Signal> {
         let omitted = group.count - group.findings.len().min(kept_per_group) as u64;
         group.findings.truncate(kept_per_group);
         if group.event == super::rule::RECOVERED {
-            group.findings.retain(|finding| !finding.seen.task.is_some_and(is_failing));
+            group.findings.retain(|finding| !finding.task.is_some_and(is_failing));
         }
         for (position, finding) in group.findings.into_iter().enumerate() {
             let count = if position == 0 { 1 + omitted } else { 1 };
-            let detail: Detail = bounded(finding.seen.into());
+            let detail: Detail = bounded(finding.into());
             signals.push(Signal::Notice { detail, count, is_replay: true });
         }
     }

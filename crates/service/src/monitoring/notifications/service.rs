@@ -6,7 +6,6 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::{Accepted, Rejection};
@@ -59,11 +58,11 @@ pub struct NotificationView {
     pub delayed: Option<(Timestamp, Arc<str>)>,
     /// The failing tasks that it tracks.
     pub problems: Vec<ProblemView>,
-    /// The open incidents of all kinds, oldest first. Empty below format 17.
+    /// The open incidents of all kinds, oldest first.
     pub incidents: Vec<IncidentView>,
-    /// The delivery state of each destination. Empty below format 17.
+    /// The delivery state of each destination.
     pub destinations: Vec<DestinationView>,
-    /// Whether one of its calendars holds messages back now. `None` below format 17.
+    /// Whether one of its calendars holds messages back now. `None` until it has a policy.
     pub in_quiet_hours: Option<bool>,
 }
 
@@ -152,7 +151,6 @@ impl<'a> NotificationService<'a> {
     ) -> Result<(NotificationView, bool), ServiceError> {
         caller.may(Permission::ManageNotifications)?;
         notification_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        self.require(Capability::Secrets, "notifications").await?;
         self.barrier().await?;
         let unknown = (0..).zip(&input.rule.calendars).filter_map(|(place, calendar)| {
             let is_unknown = self.schedule_service().find_calendar(caller.tenant(), calendar).is_none();
@@ -228,9 +226,7 @@ impl<'a> NotificationService<'a> {
             self.close_removed_pagers(tenant, name, &before, now, &tracker).await;
         }
         // The change is committed. If its policy is not, the leader sets it.
-        if self.deps.machine.supports(Capability::Incidents)
-            && let Err(error) = self.configure(&notifier, name).await
-        {
+        if let Err(error) = self.configure(&notifier, name).await {
             tracing::debug!(%error, "cannot set a notification's policy");
         }
         Ok(accepted)

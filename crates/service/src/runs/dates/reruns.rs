@@ -65,7 +65,6 @@ impl<'a> DateService<'a> {
         self.barrier().await?;
         let first = self.task_service().require_task(caller, request.task).await?;
         caller.may_start(StartSource::Manual, &first)?;
-        self.require(Capability::DateDependencies, "reruns").await?;
         self.check_age(&first, request)?;
         self.await_history(caller.consistency).await?;
 

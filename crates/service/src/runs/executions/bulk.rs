@@ -7,7 +7,6 @@ pub use escapement_audit::bulk_operation::filter_data;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::CommandId;
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::bulk_operation::{
     BatchOutcome, BulkAction, BulkEvent, BulkOperation, BulkRequest,
@@ -129,7 +128,6 @@ impl<'a> ExecutionService<'a> {
             });
         }
         self.await_history(Consistency::Linearizable).await?;
-        self.require(Capability::BulkOperations, "bulk operations").await?;
 
         let logged = self.deps.machine.read(ClusterState::logged);
         let counted_at = counted_at.map_or(logged, |at| at.min(logged));

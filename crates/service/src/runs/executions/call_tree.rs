@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::workflows::approval::{CALL_TREE_ENTRIES_MAX, StepPath};
 
@@ -104,10 +103,7 @@ impl<'a> ExecutionService<'a> {
         roots: Vec<Member>,
         reader: Option<&Caller>,
     ) -> Result<CallTree, ServiceError> {
-        // Nodes of different releases must agree on the digest of an approval, and on the inputs of a step.
-        if !self.deps.machine.supports(Capability::CallArtifacts)
-            || roots.iter().all(|it| it.row.callee().is_none())
-        {
+        if roots.iter().all(|it| it.row.callee().is_none()) {
             return Ok(CallTree { members: roots, is_cut: false });
         }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::json::Json;
 use escapement_domain::base::limits::{NAME_BYTES_MAX, PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::inputs::ExecutionInputs;
 use escapement_domain::messages::response::Rejection;
@@ -192,7 +191,6 @@ impl Service {
         if correction.is_empty() {
             return Ok(self.clone());
         }
-        self.require(Capability::RetryRules, "corrections of retries").await?;
         Ok(Self { correction: Some(Arc::new(correction)), ..self.clone() })
     }
 
@@ -229,7 +227,7 @@ impl ExecutionService<'_> {
         }
         let own = own.filter(|correction| correction.changes_values());
         let is_redefined = version != row.task_version;
-        if own.is_none() && !is_redefined || !self.deps.machine.supports(Capability::RetryRules) {
+        if own.is_none() && !is_redefined {
             return Ok(CorrectedBinding { binding, changed: BTreeSet::new() });
         }
 

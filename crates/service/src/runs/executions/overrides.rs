@@ -5,7 +5,6 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::command::Request;
 use escapement_domain::starts::{REASON_BYTES_MAX, StartRequest};
 use escapement_formats::json::{read, request_body};
@@ -42,21 +41,12 @@ impl Service {
     /// A copy for one request of this caller. With a reason, its retries of executions and runs override enforced calendars.
     ///
     /// # Errors
-    /// [`ServiceError`] if the caller may not override calendars, or the cluster cannot yet.
-    pub async fn overriding_calendars(
-        &self,
-        caller: &Caller,
-        reason: Option<&str>,
-    ) -> Result<Self, ServiceError> {
+    /// [`ServiceError`] if the caller may not override calendars.
+    pub fn overriding_calendars(&self, caller: &Caller, reason: Option<&str>) -> Result<Self, ServiceError> {
         if reason.is_some() {
-            self.check_override(caller).await?;
+            caller.may_override_calendars()?;
         }
         Ok(Self { override_reason: reason.map(Into::into), ..self.clone() })
-    }
-
-    async fn check_override(&self, caller: &Caller) -> Result<(), ServiceError> {
-        caller.may_override_calendars()?;
-        self.require(Capability::StartRules, "overrides of calendars").await
     }
 
     /// Adds the reason of this copy to a retry.
@@ -83,7 +73,7 @@ impl<'a> ExecutionService<'a> {
         id: ExecutionId,
         reason: &str,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
-        self.check_override(caller).await?;
+        caller.may_override_calendars()?;
         let task = self.open_task_to_operate(caller, id, false).await?;
 
         let request = StartRequest::Override(id, reason.into());

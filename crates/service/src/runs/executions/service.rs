@@ -5,7 +5,6 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Status;
 use escapement_domain::hosts::AgentRequest;
@@ -289,7 +288,6 @@ impl<'a> ExecutionService<'a> {
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
         caller.may(Permission::ManageAgents)?;
         self.open_task_to_operate(caller, id, true).await?;
-        self.require(Capability::AgentInstances, "forced cancellations").await?;
         let request = AgentRequest::Instance(InstanceRequest::Abandon(id), Since);
         self.cancel_with(caller, id, Intent::Shared(Request::Agent(request, Since))).await
     }

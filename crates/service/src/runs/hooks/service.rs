@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::record::Hash;
@@ -74,7 +73,6 @@ impl<'a> HookService<'a> {
         caller.may(Permission::ManageHooks)?;
         hook_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
         let verify = definition.verification().ok_or_else(|| invalid("/verify", "unknown value"))?;
-        self.require(Capability::Hooks, "hooks").await?;
         self.barrier().await?;
         if definition.sender.is_none()
             && let Some(task) = self.task_service().task_needing_sender(caller, &definition.event).await
@@ -167,9 +165,6 @@ impl<'a> HookService<'a> {
     #[boxed('a)]
     pub async fn delete_hook(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageHooks)?;
-        if !self.deps.machine.supports(Capability::Hooks) {
-            return Err(no_such_hook());
-        }
         let request = Request::Hook(HookRequest::Delete { name: name.into() }, Since);
         self.execute(caller, Intent::Shared(request)).await.map(drop)
     }

@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::starts::StartSource;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::action::Action;
@@ -74,7 +73,7 @@ impl StartService<'_> {
     /// Makes the caller the author of the calls of a new task.
     pub(crate) fn record_authors(self, caller: &Caller, definition: &mut Definition) {
         for (_, call) in calls_mut(definition) {
-            call.author = self.storable_author(caller);
+            call.author = Some(as_author(&caller.principal));
         }
     }
 
@@ -103,7 +102,7 @@ impl StartService<'_> {
                 present.action.steps().iter().find(|step| step.name == name).and_then(|step| step.call());
             call.author = match before.filter(|it| it.task == call.task && it.parameters == call.parameters) {
                 Some(before) => before.author.clone(),
-                None => self.storable_author(caller),
+                None => Some(as_author(&caller.principal)),
             };
         }
 
@@ -123,13 +122,9 @@ impl StartService<'_> {
                 is_author
             };
             if is_renewed {
-                call.author = self.storable_author(caller);
+                call.author = Some(as_author(&caller.principal));
             }
         }
-    }
-
-    fn storable_author(self, caller: &Caller) -> Option<Box<CallAuthor>> {
-        self.deps.machine.supports(Capability::StartRules).then(|| as_author(&caller.principal))
     }
 
     /// Checks that the author of a call could save it now.

@@ -4,7 +4,6 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::executions::test_exemption::{Exemption, ExemptionChange, Exemptions, Target};
 use escapement_domain::tasks::action::Action;
@@ -257,7 +256,6 @@ impl<'a> TestResultService<'a> {
         self.await_history(caller.consistency).await?;
         let task = self.task_service().require_task(caller, task).await?;
         caller.may_operate_task(&task)?;
-        self.require(Capability::TestExemptions, "quarantining a case or excluding a run").await?;
         Ok(task.activity.carryover.exemptions.clone())
     }
 

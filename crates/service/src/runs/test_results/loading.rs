@@ -7,7 +7,6 @@ use std::time::Duration;
 use escapement_actors::ports::ArtifactReadError;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::executions::test_history::has_results;
 use escapement_domain::workflows::split::receipt;
@@ -224,10 +223,8 @@ impl<'a> TestResultService<'a> {
 
             let tests = merged(&row, &groups, recorded, &files, contents, unreported);
             let mut details = service.test_result_service().details_of(&row, &groups, &tests, projects);
-            if service.deps.machine.supports(Capability::SuiteTimes) {
-                details.hidden_times =
-                    longest.into_iter().map(|((step, name), millis)| (step, name, millis)).collect();
-            }
+            details.hidden_times =
+                longest.into_iter().map(|((step, name), millis)| (step, name, millis)).collect();
             Loaded { tests, details }
         };
         Ok(Some(self.offload(tenant, merge).await))

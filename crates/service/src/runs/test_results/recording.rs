@@ -11,7 +11,6 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Status;
 use escapement_domain::executions::test_history::{TestHistoryHead, TestRecordPart};
@@ -180,7 +179,6 @@ impl<'a> TestResultService<'a> {
         is_done
     }
 
-    /// Empty while a node may be unable to read them.
     pub(super) fn details_of(
         self,
         row: &ExecutionRow,
@@ -188,9 +186,6 @@ impl<'a> TestResultService<'a> {
         tests: &ExecutionTests,
         projects: Vec<String>,
     ) -> RunDetails {
-        if !self.deps.machine.read(|replica| replica.supports(Capability::TestRunDetails)) {
-            return RunDetails::default();
-        }
         let exemptions = self.deps.machine.read(|replica| {
             replica.task(row.tenant, row.task).map(|task| task.activity.carryover.exemptions.clone())
         });

@@ -2,7 +2,6 @@
 
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::Reopening;
@@ -74,12 +73,6 @@ impl<'a> WorkflowService<'a> {
         match run.status {
             Status::Succeeded | Status::Skipped => return Err(Rejection::NothingToRetry.into()),
             status if !status.is_final() => return Err(Rejection::RunOpen.into()),
-            _ if run.workflow.is_some() && !self.deps.machine.supports(Capability::TestHistory) => {
-                return Err(refusal(&format!(
-                    "that needs format {}; upgrade every node, and check storage.format",
-                    Capability::TestHistory.since()
-                )));
-            }
             _ => {}
         }
         let mut request = self.workflow_reopening(caller, run, None, as_of).await?;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Status;
 use escapement_domain::workflows::{KeptStep, Plan, PlannedStep, RetryFrom, When};
 
@@ -98,11 +97,8 @@ impl<'a> WorkflowService<'a> {
         let (ended, repeated) =
             ended_steps(&run.row, plan, &run.steps, &HostsByStep::new(), from, BTreeSet::new());
 
-        let mut overtaken = BTreeSet::new();
-        if self.deps.machine.supports(Capability::RetryRules) {
-            overtaken =
-                self.renewed_approvals((&run.row, plan, &run.steps), &repeated, false, &ended).await?;
-        }
+        let overtaken =
+            self.renewed_approvals((&run.row, plan, &run.steps), &repeated, false, &ended).await?;
         Ok(RetryPreview { repeated, overtaken })
     }
 

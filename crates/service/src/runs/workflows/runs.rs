@@ -9,7 +9,6 @@ use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::dependencies::rules::chains::{StepOutcome, tasks_document};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::messages::command::{RecalledRun, RecalledSkip, RecalledStep, Reopening, Request};
 use escapement_domain::messages::response::Rejection;
@@ -246,11 +245,10 @@ impl<'a> WorkflowService<'a> {
         self.recalled(&self.rows_of_run(caller, first).await?, as_of).map(Some)
     }
 
-    /// The skip of a step of a chain; `None` for other executions, and while the cluster's format cannot hold it.
+    /// The skip of a step of a chain; `None` for other executions.
     pub(crate) fn recalled_skip(self, row: &ExecutionRow, is_forced: bool) -> Option<RecalledSkip> {
         let reason = row.skip_reason().filter(|_| matches!(row.occurrence, Occurrence::After { .. }))?;
-        let is_supported = self.deps.machine.supports(Capability::RunOrigins);
-        is_supported.then(|| RecalledSkip { reason: reason.clone(), is_forced })
+        Some(RecalledSkip { reason: reason.clone(), is_forced })
     }
 
     /// Reconstructs the predecessor results of an execution that joins several chains: each predecessor's

@@ -353,21 +353,19 @@ impl<'a> WorkflowService<'a> {
             read.extend(0..plan.steps.len());
         }
         let (mut ended, repeated) = ended_steps(run, &plan, &steps, &hosts, from, read.clone());
-        if self.deps.machine.supports(Capability::RetryRules) {
-            // The workflows that it calls get their current definitions too.
-            let renews_call =
-                self.wants_latest() && repeated.iter().any(|step| plan.steps[*step].step.call().is_some());
-            let has_other_subject = !changed.is_empty() || former.is_some() || renews_call;
-            let renewed =
-                self.renewed_approvals((run, &plan, &steps), &repeated, has_other_subject, &ended).await?;
-            if !renewed.is_empty() {
-                super::approvals::check_kept_readers(&plan, &renewed, &ended, &repeated)?;
-                // Without the results that its condition reads, an approval would be waived.
-                let approvals = renewed.iter().map(|step| &plan.steps[usize::from(*step)]);
-                read.extend(approvals.flat_map(|it| it.action_reads.iter().chain(&it.decision_reads)));
-                ended = ended_steps(run, &plan, &steps, &hosts, from, read).0;
-                ended.iter_mut().filter(|kept| renewed.contains(&kept.step)).for_each(KeptStep::ask_again);
-            }
+        // The workflows that it calls get their current definitions too.
+        let renews_call =
+            self.wants_latest() && repeated.iter().any(|step| plan.steps[*step].step.call().is_some());
+        let has_other_subject = !changed.is_empty() || former.is_some() || renews_call;
+        let renewed =
+            self.renewed_approvals((run, &plan, &steps), &repeated, has_other_subject, &ended).await?;
+        if !renewed.is_empty() {
+            super::approvals::check_kept_readers(&plan, &renewed, &ended, &repeated)?;
+            // Without the results that its condition reads, an approval would be waived.
+            let approvals = renewed.iter().map(|step| &plan.steps[usize::from(*step)]);
+            read.extend(approvals.flat_map(|it| it.action_reads.iter().chain(&it.decision_reads)));
+            ended = ended_steps(run, &plan, &steps, &hosts, from, read).0;
+            ended.iter_mut().filter(|kept| renewed.contains(&kept.step)).for_each(KeptStep::ask_again);
         }
         if is_rollout {
             ended.retain(|kept| !plan.steps[usize::from(kept.step)].is_by_host());

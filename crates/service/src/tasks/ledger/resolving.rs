@@ -44,7 +44,6 @@ impl<'a> LedgerService<'a> {
                 format!("is required, and can have one line of up to {REASON_BYTES_MAX} bytes"),
             ));
         }
-        self.require(Capability::Verdicts, "resolving occurrences").await?;
 
         if let Some(run) = self.failed_run(caller, task, at)? {
             return self.resolve_run(caller, task, run, reason).await;

@@ -124,9 +124,6 @@ impl<'a> ScheduleService<'a> {
                 self.validate(caller, parameters, true, move |node| given_values(&declared, node)).await;
             values.given = given.map_err(|faults| ServiceError::Invalid { faults })?;
         }
-        if values.given.is_some() {
-            self.require(Capability::TriggerValues, "backfills with `parameters`").await?;
-        }
         if range.regular {
             caller.may_operate_task(&current)?;
             self.require(Capability::RunRoles, "backfills with `regular`").await?;

@@ -67,10 +67,6 @@ impl<'a> ScheduleService<'a> {
         calendar_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
         if !calendar.day_names.is_empty() {
             self.require(Capability::DayNames, "names of days, such as those from an iCalendar file").await?;
-        } else if calendar.has_weekdays {
-            self.require(Capability::BusinessDays, "weekdays in a calendar").await?;
-        } else if calendar.is_enforced || !calendar.dated_windows.is_empty() || !calendar.edits.is_empty() {
-            self.require(Capability::StartRules, "enforced calendars and dated windows").await?;
         }
 
         let before = self.find_calendar_consistently(caller, name).await?;

@@ -10,7 +10,6 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{NodeId, TenantId};
 use escapement_domain::base::limits::{COMMAND_BYTES_MAX, REENCRYPTIONS_PER_COMMAND_MAX};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::state::CLUSTER_TENANT;
@@ -94,7 +93,6 @@ impl<'a> SecretService<'a> {
     #[boxed('a)]
     pub async fn rotate_master_key(self, caller: &Caller) -> Result<KeyRotation, ServiceError> {
         caller.may(Permission::ManageCluster)?;
-        self.require(Capability::KeyRotation, "key rotation").await?;
         let key = self.common_master_key().await?;
         tracing::info!(%key, by = caller.principal.subject, "re-encrypting with the current master key");
         // The commands concern all tenants, and one idempotency key cannot name several of them.

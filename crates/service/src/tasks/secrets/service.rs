@@ -6,7 +6,6 @@ use escapement_actors::intent::Intent;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_boxed::boxed;
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::{Accepted, Rejection};
@@ -107,7 +106,6 @@ impl<'a> SecretService<'a> {
     ) -> Result<(SecretView, bool), ServiceError> {
         caller.may(Permission::ManageSecrets)?;
         secret_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        self.require(Capability::Secrets, "secrets").await?;
         let vault = &self.deps.vault;
         let seal = |value| vault.seal(&place(caller.tenant(), name), value, self.entropy());
         let encrypted = change.value.as_deref().map(seal).transpose();
@@ -125,7 +123,6 @@ impl<'a> SecretService<'a> {
         }
         let request = match (encrypted, change.scope) {
             (value, Some(scope)) => {
-                self.require(Capability::Authorship, "scopes of secrets").await?;
                 SecurityRequest::ScopeSecret { name: name.into(), value, scope, since: Since }
             }
             (Some(value), None) => SecurityRequest::PutSecret { name: name.into(), value, since: Since },
@@ -165,7 +162,7 @@ impl<'a> SecretService<'a> {
     #[boxed('a)]
     pub async fn delete_secret(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageSecrets)?;
-        if !self.deps.machine.supports(Capability::Secrets) || name.starts_with(KEY_PREFIX) {
+        if name.starts_with(KEY_PREFIX) {
             return Err(Rejection::NoSuchSecret { name: name.into(), since: Since }.into());
         }
         let request = SecurityRequest::DeleteSecret { name: name.into(), since: Since };

@@ -155,7 +155,6 @@ impl<'a> TimerService<'a> {
         caller.may_operate_task(&found)?;
         input::check_key(key)
             .map_err(|detail| invalid(vec![ValidationError { pointer: "/key".into(), detail }]))?;
-        self.require(Capability::Timers, "timers").await?;
         let request = Request::Timer(TimerRequest::Cancel { task, key: key.into() }, Since);
         match self.execute(caller, Intent::Shared(request)).await {
             Err(ServiceError::Rejected(Rejection::Timer(

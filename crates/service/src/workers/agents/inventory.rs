@@ -6,7 +6,6 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::hosts::{
     Agent, AgentRejection, AgentRequest, Labels, agent_id, is_node_host, node_host,
@@ -137,7 +136,7 @@ impl<'a> AgentService<'a> {
         caller.may(Permission::DrainAgents)?;
         let name = not_a_node(name, "use `escapement cluster drain` or `undrain`")?;
         let request = AgentRequest::Drain { name: name.clone(), drained };
-        self.change_existing(caller, request, AgentRejection::NoSuchAgent).await?;
+        self.execute(caller, Intent::Shared(Request::Agent(request, Since))).await?;
         self.agent_view(caller, &name)
     }
 
@@ -158,7 +157,6 @@ impl<'a> AgentService<'a> {
 
         caller.may(Permission::DrainAgents)?;
         let name = not_a_node(name, "use `escapement cluster drain`")?;
-        self.require(Capability::DrainTerms, "drains with an end or a reason").await?;
         let request = Request::DrainAgent { name: name.clone(), terms, since: Since };
         self.execute(caller, Intent::Shared(request)).await?;
         self.agent_view(caller, &name)
@@ -185,7 +183,7 @@ impl<'a> AgentService<'a> {
         may_assign_labels(caller)?;
         let name = not_a_node(name, "set its labels in cluster.toml")?;
         let request = AgentRequest::Label { name: name.clone(), labels: Arc::new(labels) };
-        self.change_existing(caller, request, AgentRejection::NoSuchAgent).await?;
+        self.execute(caller, Intent::Shared(Request::Agent(request, Since))).await?;
         self.agent_view(caller, &name)
     }
 
@@ -197,24 +195,9 @@ impl<'a> AgentService<'a> {
     pub async fn revoke_agent(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageAgents)?;
         let name = not_a_node(name, "use `escapement cluster remove-node`")?;
-        self.change_existing(caller, AgentRequest::Revoke { name }, AgentRejection::NoSuchAgent).await
-    }
-
-    /// Executes a request about an agent or a token. Neither exists before format 20, and older nodes could not
-    /// decode the request.
-    pub(super) async fn change_existing(
-        self,
-        caller: &Caller,
-        request: AgentRequest,
-        missing: AgentRejection,
-    ) -> Result<(), ServiceError> {
-        if !self.deps.machine.supports(Capability::Agents) {
-            self.barrier().await?;
-            if !self.deps.machine.supports(Capability::Agents) {
-                return Err(Rejection::Agent(missing, Since).into());
-            }
-        }
-        self.execute(caller, Intent::Shared(Request::Agent(request, Since))).await.map(drop)
+        self.execute(caller, Intent::Shared(Request::Agent(AgentRequest::Revoke { name }, Since)))
+            .await
+            .map(drop)
     }
 
     fn agent_view(self, caller: &Caller, name: &str) -> Result<AgentView, ServiceError> {

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
-use escapement_domain::hosts::{AgentRejection, AgentRequest, JoinToken};
+use escapement_domain::hosts::{AgentRequest, JoinToken};
 use escapement_domain::messages::command::Request;
 use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
@@ -42,10 +41,6 @@ impl<'a> AgentService<'a> {
         input: JoinTokenInput,
     ) -> Result<(JoinToken, JoinTokenText), ServiceError> {
         may_assign_labels(caller)?;
-        self.require(Capability::Agents, "agents").await?;
-        if !input.names.is_empty() {
-            self.require(Capability::JoinTokenNames, "join tokens with names").await?;
-        }
         let text = JoinTokenText::generate(caller.tenant(), self.entropy());
         let token = JoinToken {
             digest: text.digest(),
@@ -85,6 +80,6 @@ impl<'a> AgentService<'a> {
     pub async fn revoke_join_token(self, caller: &Caller, id: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageAgents)?;
         let request = AgentRequest::RevokeToken { id: id.into() };
-        self.change_existing(caller, request, AgentRejection::NoSuchToken).await
+        self.execute(caller, Intent::Shared(Request::Agent(request, Since))).await.map(drop)
     }
 }

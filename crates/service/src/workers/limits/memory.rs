@@ -6,7 +6,6 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{NodeId, TenantId};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::{Client, Request};
 use escapement_domain::messages::response::Rejection;
@@ -102,7 +101,6 @@ impl<'a> LimitService<'a> {
         settings: MemorySettings,
     ) -> Result<MemoryView, ServiceError> {
         caller.may(Permission::ManageCluster)?;
-        self.require(Capability::MemoryLimits, "memory limits").await?;
         self.execute(caller, Intent::Shared(Request::Memory(MemoryRequest::Configure(settings), Since)))
             .await?;
         Ok(self.deps.machine.read(|replica| view(replica, caller)))

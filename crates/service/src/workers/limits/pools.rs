@@ -7,7 +7,6 @@ use escapement_boxed::boxed;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::base::limits::{CAPACITY_MAX, NAME_BYTES_MAX, POOL_MEMBERS_MAX};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::placement::ConcurrencyLimit;
@@ -88,12 +87,6 @@ fn is_plain(character: char) -> bool {
 }
 
 impl<'a> LimitService<'a> {
-    /// Whether the cluster writes a format that has members.
-    #[must_use]
-    pub fn supports_members(self) -> bool {
-        self.deps.machine.supports(Capability::PoolMembers)
-    }
-
     /// Creates or changes a pool, and returns whether it is new.
     ///
     /// # Errors
@@ -143,13 +136,10 @@ impl<'a> LimitService<'a> {
     ) -> Result<(GateView, bool), ServiceError> {
         caller.may(Permission::ManageLimits)?;
         let pool = ConcurrencyLimit::Pool(name.into());
-        // Below the format that has members, there are none to remove.
-        let is_needed = |members: &Vec<_>| !members.is_empty() || self.supports_members();
-        let Some(members) = members.filter(is_needed) else {
+        let Some(members) = members else {
             return self.put_gate(caller, pool, capacity).await;
         };
 
-        self.require(Capability::PoolMembers, "members of pools").await?;
         let request = Request::PutPool { name: name.into(), capacity, members, since: Since };
         self.submit_gate(caller, pool, request).await
     }

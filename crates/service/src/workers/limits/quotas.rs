@@ -5,7 +5,6 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::TenantId;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::starts::hook::HookRequest;
@@ -49,7 +48,6 @@ impl<'a> LimitService<'a> {
         quota: Quota,
     ) -> Result<QuotaView, ServiceError> {
         caller.may(Permission::ManageCluster)?;
-        self.require(Capability::Quotas, "quotas").await?;
         let request = QuotaRequest { tenant: tenant.into(), quota, since: Since };
         self.execute(caller, Intent::Shared(Request::Quota(request))).await?;
         let number = self.tenant_number(tenant).ok_or(ServiceError::Behind)?;

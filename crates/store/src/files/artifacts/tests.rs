@@ -25,7 +25,7 @@ impl Clock for FixedClock {
 fn options(root: &Path, node: u64) -> ArtifactStoreOptions {
     let data = root.join(node.to_string());
     fs::create_dir_all(&data).expect("a directory");
-    let keys = keys_of_node(&data, (&vault("a"), None), true, Arc::new(Counting::default())).expect("keys");
+    let keys = keys_of_node(&data, (&vault("a"), None), Arc::new(Counting::default())).expect("keys");
     ArtifactStoreOptions {
         node: NodeId(node),
         data,

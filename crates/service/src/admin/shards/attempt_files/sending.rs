@@ -9,7 +9,6 @@ use escapement_actors::output::OutputPosition;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
 use escapement_domain::base::collecting::SharedSort as _;
 use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
@@ -229,8 +228,7 @@ impl<'a> FileSender<'a> {
     fn waits_for_files_of(&self, run: ExecutionId) -> bool {
         let tenant = self.mover.tenant;
         self.mover.service.deps.machine.read(|replica| {
-            replica.supports(Capability::MoveStalls)
-                && replica.residencies().get(tenant).is_some_and(|residency| !residency.is_forced)
+            replica.residencies().get(tenant).is_some_and(|residency| !residency.is_forced)
                 && replica.frozen(tenant).map_or(replica, |frozen| frozen).execution(run).is_some()
         })
     }

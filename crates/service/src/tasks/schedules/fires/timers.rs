@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use escapement_actors::event_log::PruneGuard;
 use escapement_audit::fires::{Range, ReconciledTimers, TimerLedger};
 use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::encoding::capability::Capability;
 use parking_lot::Mutex;
 
 use super::refused;
@@ -33,7 +32,7 @@ impl ScheduleService<'_> {
             let only = only.and_then(|task| replica.task(tenant, task));
             let never_had_any = only.is_some_and(|task| task.version == 1 && !task.rules.has_timers);
             let head = replica.tenants().get(tenant.0 as usize)?.head.sequence;
-            (replica.supports(Capability::Timers) && !never_had_any).then_some(head)
+            (!never_had_any).then_some(head)
         });
         let Some(head) = head else { return Ok(ReconciledTimers::default()) };
         let models = &self.deps.read_models;

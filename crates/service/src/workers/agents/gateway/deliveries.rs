@@ -10,7 +10,6 @@ use escapement_actors::ports::ArtifactKey;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, NodeId};
 use escapement_domain::base::limits::{ARTIFACT_PATH_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::artifact::{self, Artifact};
 use escapement_domain::executions::test_history::RESULTS_PATH;
 use escapement_domain::messages::command::AttemptOutcome;
@@ -114,12 +113,6 @@ impl<'a> AgentService<'a> {
         execution: ExecutionId,
         token: u64,
     ) -> Result<Option<Delivery>, ServiceError> {
-        if !self.deps.machine.supports(Capability::TestHistory) {
-            return Err(invalid(format!(
-                "files need format {}: upgrade every node, and check storage.format",
-                Capability::TestHistory.since()
-            )));
-        }
         let dependencies = self.gateway.dependencies()?;
         let store =
             dependencies.artifacts.as_ref().ok_or_else(|| invalid("this node stores no artifacts".into()))?;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::hosts::{AgentId, AgentRejection, AgentReport, AgentRequest, Labels, node_host};
 use escapement_domain::messages::command::{Programs, Request, WorkerCapabilities};
@@ -201,13 +200,11 @@ impl<'a> AgentService<'a> {
     /// Registers this node as a host, or changes its labels or report.
     ///
     /// # Errors
-    /// [`ServiceError::Unprepared`] while the cluster writes a format without agents, or another [`ServiceError`].
-    /// All but [`ServiceError::Invalid`] may pass.
+    /// [`ServiceError`]. All but [`ServiceError::Invalid`] may pass.
     #[boxed('a)]
     pub async fn put_node(self, labels: Arc<Labels>, report: AgentReport) -> Result<(), ServiceError> {
         let node = self.gateway.dependencies()?.node;
         check_report(&report)?;
-        self.require(Capability::Agents, "hosts").await?;
         self.commit_request(AgentRequest::PutNode { node, labels, report }).await?;
         if self.is_host(node) { Ok(()) } else { Err(unknown_agent()) }
     }

@@ -6,7 +6,6 @@ use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::base::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX};
 use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::{self, Since};
 use escapement_domain::hosts::loan::{CLOCK_ERROR_MAX, Loan, LoanChange, LoanRequest};
 use escapement_domain::hosts::protocol::{
@@ -81,15 +80,11 @@ impl<'a> LoanExchange<'a> {
         for report in self.reports.values_mut() {
             let Some(task) = replica.task(self.agent.0, report.task) else { continue };
             let (loan, mut outcomes) = (report.loan, std::mem::take(&mut report.outcomes));
-            let can_recall = replica.supports(Capability::AgentInstances);
             let due = outcomes.partition_point(|outcome| outcome.at <= now.plus(CLOCK_ERROR_MAX));
-            if due == 0 && !outcomes.is_empty() && can_recall && !self.rewinds {
+            if due == 0 && !outcomes.is_empty() && !self.rewinds {
                 changes.extend(take_back_early(replica, task, report).map(|change| (task.id, change)));
             }
-            if self.rewinds || can_recall {
-                outcomes.truncate(due);
-            }
-            outcomes.truncate(outcomes_left);
+            outcomes.truncate(due.min(outcomes_left));
             outcomes_left -= outcomes.len();
             // Occurrences from before the recall may be in terms that the agent has not received.
             let has_terms = |open: &Loan| open.id == loan && open.until <= report.until;

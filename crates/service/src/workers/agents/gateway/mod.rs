@@ -86,7 +86,7 @@ impl AgentService<'_> {
         if self.gateway.dependencies.set(dependencies).is_err() {
             return;
         }
-        concurrency::spawn_local(progress::record(self.gateway.clone(), self.deps.machine.clone(), output));
+        concurrency::spawn_local(progress::record(self.gateway.clone(), output));
         let (gateway, leader) = (self.gateway.clone(), self.deps.leader.clone());
         concurrency::spawn_local(async move { gateway.batcher.run(&*leader).await });
         let (gateway, machine) = (self.gateway.clone(), self.deps.machine.clone());

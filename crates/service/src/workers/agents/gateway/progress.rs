@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::output::CapturedOutput;
 use escapement_domain::base::limits::RESULTS_PER_COMMAND_MAX;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::hosts::AgentRequest;
 
@@ -17,17 +15,13 @@ use super::batches::BatchPart;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the node does.
-pub(super) async fn record(gateway: Arc<Gateway>, machine: Arc<LocalReplica>, output: Arc<CapturedOutput>) {
+pub(super) async fn record(gateway: Arc<Gateway>, output: Arc<CapturedOutput>) {
     loop {
         let reports = output.take_progress().await;
-        if machine.supports(Capability::OutputProgress) {
-            for reports in reports.chunks(RESULTS_PER_COMMAND_MAX) {
-                let requests = vec![AgentRequest::Progress(reports.to_vec(), Since)];
-                if let Err(error) =
-                    gateway.batcher.submit(BatchPart { requests, ..BatchPart::default() }).await
-                {
-                    tracing::warn!(%error, "cannot record the progress of attempts");
-                }
+        for reports in reports.chunks(RESULTS_PER_COMMAND_MAX) {
+            let requests = vec![AgentRequest::Progress(reports.to_vec(), Since)];
+            if let Err(error) = gateway.batcher.submit(BatchPart { requests, ..BatchPart::default() }).await {
+                tracing::warn!(%error, "cannot record the progress of attempts");
             }
         }
         tokio::time::sleep(INTERVAL).await;

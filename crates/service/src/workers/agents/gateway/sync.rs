@@ -13,7 +13,6 @@ use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::NodeId;
 use escapement_domain::base::limits::RESULTS_PER_COMMAND_MAX;
 use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec;
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::executions::progress;
@@ -167,8 +166,7 @@ impl<'a> AgentService<'a> {
             ))
         });
         let reports: Vec<_> = reports.collect();
-        let is_recorded = !reports.is_empty() && self.deps.machine.supports(Capability::OutputProgress);
-        is_recorded.then_some(AgentRequest::Progress(reports, codec::Since))
+        (!reports.is_empty()).then_some(AgentRequest::Progress(reports, codec::Since))
     }
 
     /// Covers the attempts without an upload too, because the response has their positions.
@@ -273,7 +271,6 @@ impl<'a> AgentService<'a> {
         }
         if let Some(AgentEnd::Finished(result)) = &mut end {
             let format = self.deps.machine.read(ClusterState::format);
-            result.drop_links_unless_known_in(format);
             result.set_error_line(upload.output.as_ref().and_then(UploadedOutput::error_line), format);
         }
         let mut has_content = stored != Position::default();
