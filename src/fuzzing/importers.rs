@@ -1,7 +1,7 @@
 //! Fuzz targets for the importers.
 
 use escapement_formats::text;
-use escapement_task_files::import::{self, CronFormat, CronImport, Crontab, SourceFile, Unit};
+use escapement_task_files::import::{self, CronFormat, CronImport, ImportScope, SourceFile, Unit};
 
 use super::seeds;
 
@@ -11,13 +11,13 @@ pub(super) fn crontab(input: &[u8]) -> bool {
         import.add_bytes("crontab", input);
         drop(import.finish());
     }
-    let Ok(text) = text::decode(input) else { return false };
-    let options = Crontab { source: "crontab", zone: "UTC", is_of_system: false };
-    let mut tasks = import::crontab(&text, &options).tasks;
-    let present = tasks[tasks.len() / 2..].to_vec();
-    drop(import::search_terms(&tasks));
-    import::assign_names(&mut tasks, &present);
-    !tasks.is_empty()
+    let mut import = CronImport::new("UTC", None);
+    import.add_bytes("crontab", input);
+    let mut found = import.finish();
+    let present =
+        Vec::from_iter(found.tasks[found.tasks.len() / 2..].iter().map(|task| task.definition.clone()));
+    found.match_by_command(&present, &ImportScope { format: "crontab", ..ImportScope::default() });
+    !found.tasks.is_empty()
 }
 
 pub(super) fn crontab_seeds() -> Vec<Vec<u8>> {
@@ -31,7 +31,7 @@ pub(super) fn crontab_seeds() -> Vec<Vec<u8>> {
 fn timer_with_service(timer: String, service: String) -> bool {
     let units =
         [Unit { name: "a.timer".into(), text: timer }, Unit { name: "a.service".into(), text: service }];
-    !import::systemd(&units, "UTC").tasks.is_empty()
+    !import::convert_units(&units, "UTC").tasks.is_empty()
 }
 
 /// The input is both the timer and its service.

@@ -143,12 +143,3 @@ pub(super) fn odd_column(line: &str, is_anywhere: bool) -> Option<String> {
     }
     Some(odd_character(line, is_anywhere.then_some(1))?.split_once(", ")?.1.to_owned())
 }
-
-impl From<Conversion> for super::Imported {
-    fn from(conversion: Conversion) -> Self {
-        Self {
-            tasks: conversion.tasks.into_iter().map(|task| task.definition).collect(),
-            notes: conversion.notes.iter().map(ToString::to_string).collect(),
-        }
-    }
-}

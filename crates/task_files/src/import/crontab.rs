@@ -13,23 +13,12 @@ use escapement_domain::schedule::Schedule;
 use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
 use serde_json::json;
 
-use super::crontab_environment::{Comment, Environment, Job, add_jobs};
+use super::crontab_environment::{Comment, Environment, Job};
 use super::crontab_syntax::{
-    BLANKS, DecodedLine, Line, UserFields, decode_lines, field_unknown_to_cron, is_program, is_time_field,
-    limit_steps, possible_user, split_input, split_schedule, split_words, suspected_user, user_fields,
+    BLANKS, DecodedLine, Line, UserFields, field_unknown_to_cron, is_program, is_time_field, limit_steps,
+    possible_user, split_input, split_schedule, split_words, suspected_user, user_fields,
 };
-use super::{Conversion, Imported, Location, put};
-
-/// Options for parsing a crontab.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Crontab<'a> {
-    /// The crontab's name in notes.
-    pub source: &'a str,
-    /// The default time zone.
-    pub zone: &'a str,
-    /// Whether the crontab is known to have a user field. If not, that is detected from the text.
-    pub is_of_system: bool,
-}
+use super::{Conversion, Location, put};
 
 /// The layout of the lines of a cron table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,28 +38,6 @@ pub(super) struct Table<'a> {
     pub(super) lines: Vec<DecodedLine>,
     /// Whether its path ends like that of `/etc/crontab`.
     pub(super) has_system_name: bool,
-}
-
-/// Parses a crontab.
-#[must_use]
-pub fn crontab(text: &str, options: &Crontab<'_>) -> Imported {
-    let table = Table {
-        source: options.source,
-        zone: options.zone,
-        lines: decode_lines(text.as_bytes()),
-        has_system_name: false,
-    };
-    let mut conversion = Conversion::default();
-    let jobs = read_crontab(&table, options.is_of_system.then_some(true), &mut conversion);
-    add_jobs(jobs, &mut conversion);
-    // This result has no place for notifications, so its tasks must not name any.
-    for task in &mut conversion.tasks {
-        task.definition.as_object_mut().map(|fields| fields.remove("notify"));
-    }
-    if !conversion.notifications.is_empty() {
-        conversion.not_converted(&Location::file(options.source), "the notification for MAILTO is left out");
-    }
-    conversion.into()
 }
 
 /// Reads the jobs of a crontab. If `has_users` is unknown, it is detected from the text.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::{Conversion, CronFormat, CronImport, Crontab, NoteKind, crontab};
+use super::{Conversion, CronFormat, CronImport, NoteKind};
 
 fn read(text: impl AsRef<[u8]>, format: Option<CronFormat>) -> Conversion {
     let mut import = CronImport::new("Europe/Berlin", format);
@@ -33,7 +33,7 @@ fn unconverted(conversion: &Conversion) -> Vec<usize> {
 fn a_job_behaves_as_under_cron() {
     let text = "PATH=/opt/bin:/usr/bin\nMAILTO=\"\"\n#0 1 * * * old\n# Backs up\n# everything\n\
                 30 2 * * 1-5  /opt/backup --all > log 2>&1\r\n";
-    let found = crontab(text, &Crontab { source: "crontab", zone: "Europe/Berlin", is_of_system: false });
+    let found = read(text, None);
     let expected = json!({
         "name": "backup", "description": "Backs up\neverything",
         "trigger": { "type": "cron", "expression": "30 2 * * 1-5", "timezone": "Europe/Berlin" },
@@ -41,7 +41,7 @@ fn a_job_behaves_as_under_cron() {
                     "env": { "PATH": "/opt/bin:/usr/bin" } },
         "timeout": "7d", "overlap": "allow", "misfire": { "policy": "skip" },
     });
-    assert_eq!((found.tasks, found.notes), (vec![expected], Vec::new()));
+    assert_eq!((column(&found, ""), found.notes), (json!([expected]), Vec::new()));
 }
 
 #[test]

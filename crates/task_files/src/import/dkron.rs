@@ -12,11 +12,11 @@ use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_formats::json::shown;
 use serde_json::{Value, json};
 
-use super::job_fields::{FormerNames, PARSED_INPUT, attempts, capped, go_duration, labels};
+use super::job_fields::{FormerNames, attempts, capped, go_duration, labels};
 use super::robfig::{self, Dialect};
 use super::source_tree::{Content, Entry, Node, Refusal};
 use super::source_yaml::for_each_document;
-use super::{Conversion, ConvertedTask, Imported, SourceFile, UNLIMITED, put};
+use super::{Conversion, ConvertedTask, SourceFile, UNLIMITED, put};
 
 /// Fields that Dkron computes.
 const COMPUTED: [&str; 8] =
@@ -37,17 +37,6 @@ pub fn convert_dkron(files: &[SourceFile], zone: &str) -> Conversion {
         });
     }
     importer.finish(conversion)
-}
-
-/// Converts jobs to tasks.
-#[must_use]
-pub fn dkron(jobs: &[Value], zone: &str) -> Imported {
-    let mut conversion = Conversion::default();
-    let mut importer = Importer { zone, ..Importer::default() };
-    for document in jobs.iter().filter(|document| !document.is_null()) {
-        importer.document(&Node::from_json(document), PARSED_INPUT, &mut conversion);
-    }
-    importer.finish(conversion).into()
 }
 
 #[derive(Default)]

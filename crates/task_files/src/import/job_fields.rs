@@ -8,9 +8,6 @@ use serde_json::{Map, Value, json};
 
 use super::source_tree::Entry;
 
-/// The file name in notes about input that was already parsed.
-pub(super) const PARSED_INPUT: &str = "input";
-
 /// Splits `1.5Gi` into `1.5` and `Gi`.
 pub(super) fn split_number(text: &str) -> (&str, &str) {
     text.split_at(

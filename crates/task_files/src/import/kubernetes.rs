@@ -11,11 +11,11 @@ use escapement_domain::base::timestamp::Span;
 use escapement_formats::json::shown;
 use serde_json::{Value, json};
 
-use super::job_fields::{FormerNames, PARSED_INPUT, attempts, capped, labels};
+use super::job_fields::{FormerNames, attempts, capped, labels};
 use super::robfig::{self, Dialect};
 use super::source_tree::{Entry, Node, Refusal};
 use super::source_yaml::for_each_document;
-use super::{Conversion, ConvertedTask, Imported, SourceFile, UNLIMITED, put};
+use super::{Conversion, ConvertedTask, SourceFile, UNLIMITED, put};
 
 const DEFAULT_BACKOFF_LIMIT: u64 = 6;
 /// Metadata that the API server maintains.
@@ -59,18 +59,6 @@ fn convert_files(files: &[SourceFile], zone: &str, action: Form) -> Conversion {
         });
     }
     conversion
-}
-
-/// Converts the CronJobs among `objects` to tasks.
-#[must_use]
-pub fn kubernetes(objects: &[Value], zone: &str) -> Imported {
-    let mut conversion = Conversion::default();
-    let action = Form::Docker;
-    let mut importer = Importer { file: PARSED_INPUT, zone, action, former_names: FormerNames::default() };
-    for object in objects.iter().filter(|object| !object.is_null()) {
-        importer.object(&Node::from_json(object), None, &mut conversion);
-    }
-    conversion.into()
 }
 
 struct Importer<'a> {

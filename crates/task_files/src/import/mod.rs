@@ -29,31 +29,19 @@ mod validation;
 use serde_json::Value;
 
 pub use self::conversion::{Conversion, ConvertedTask, Location, Note, NoteKind, SourceFile};
-pub use self::crontab::{CronFormat, Crontab, crontab};
+pub use self::crontab::CronFormat;
 pub use self::crontab_files::CronImport;
-pub use self::dkron::{convert_dkron, dkron};
+pub use self::dkron::convert_dkron;
 pub use self::kubernetes::{
-    convert_kubernetes, convert_kubernetes_to_containers, convert_kubernetes_to_jobs, kubernetes,
+    convert_kubernetes, convert_kubernetes_to_containers, convert_kubernetes_to_jobs,
 };
 pub use self::origin::ImportScope;
 pub(crate) use self::origin::is_imported;
-pub use self::recognition::{assign_names, search_terms};
-pub use self::systemd::Unit;
-pub use self::systemd::convert_systemd;
-pub use self::systemd::systemd;
+pub use self::systemd::{Unit, convert_systemd, convert_units};
 pub use self::validation::{read_task, validate_task};
 
 /// The timeout for jobs without a time limit: the longest that a task allows.
 const UNLIMITED: &str = "7d";
-
-/// The result of an import.
-#[derive(Debug, Default, PartialEq)]
-pub struct Imported {
-    /// Task definitions in the API's format.
-    pub tasks: Vec<Value>,
-    /// Warnings about anything that was not imported or needs review, each with its location.
-    pub notes: Vec<String>,
-}
 
 /// Sets a task field unless the value is null or empty.
 fn put(task: &mut Value, name: &str, value: Value) {

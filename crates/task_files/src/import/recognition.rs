@@ -9,45 +9,17 @@ use std::path::Path;
 use escapement_domain::base::collecting::CollectTree as _;
 use serde_json::{Value, json};
 
+use super::Conversion;
 use super::crontab_scripts::run_parts_directory;
-use super::crontab_shell::{WAIT, base_name};
+use super::crontab_shell::WAIT;
 use super::naming::{UniqueNames, stem};
 use super::origin::{
     ImportScope, is_active, is_former_import, is_same_file, is_same_work, loose_variables, recorded_file,
     recorded_job, variables,
 };
-use super::{Conversion, ConvertedTask, Location};
 
 /// Release 0.1.0 put this before the command of each cron job.
 const FORMER_LINE_START: &str = "cd; ";
-
-/// Returns search terms for existing tasks that may be these jobs or may conflict with their names.
-#[must_use]
-pub fn search_terms(tasks: &[Value]) -> BTreeSet<String> {
-    let mut terms: BTreeSet<String> = tasks.iter().map(|task| stem(name(task)).to_owned()).collect();
-    // Release 0.1.0 named a job after the first word of one of its commands, or else `job`.
-    let lines: Vec<String> = tasks.iter().filter_map(line).collect();
-    for command in lines.iter().flat_map(|line| line.split(['&', ';', '|', '('])) {
-        let program = command.split_whitespace().find(|word| !word.contains('=')).map(base_name);
-        let term = program
-            .map(|word| word.replace(|char: char| !char.is_alphanumeric() && !"-_.".contains(char), ""));
-        terms.extend(term.map(|term| if term.is_empty() { "job".to_owned() } else { term }));
-    }
-    terms
-}
-
-/// Gives each cron job the name of its existing task, or else an unused name. Returns notes for the user.
-pub fn assign_names(tasks: &mut [Value], present: &[Value]) -> Vec<String> {
-    let converted =
-        |task: &Value| ConvertedTask { at: Location::file(""), definition: task.clone(), former_name: None };
-    let mut conversion = Conversion { tasks: tasks.iter().map(converted).collect(), ..Conversion::default() };
-    // These jobs have no recorded origin, so the command has to suffice.
-    conversion.match_commands(present, &|task, job| loose_variables(task) == loose_variables(job));
-    for (task, converted) in tasks.iter_mut().zip(conversion.tasks) {
-        *task = converted.definition;
-    }
-    conversion.notes.into_iter().map(|note| note.text).collect()
-}
 
 impl Conversion {
     /// Puts `prefix` before the name of each task and of each predecessor.
@@ -403,11 +375,29 @@ fn schedule(task: &Value) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::import::{ConvertedTask, Location};
 
     type Job<'a> = (&'a str, &'a str, &'a str);
 
     fn stored(job: &Job<'_>) -> Value {
         json!({ "name": job.0, "trigger": { "expression": job.1 }, "action": { "args": ["-c", job.2], "user": null } })
+    }
+
+    /// Gives each cron job the name of its existing task, or else an unused name. Returns the notes.
+    fn assign_names(tasks: &mut [Value], present: &[Value]) -> Vec<String> {
+        let converted = |task: &Value| ConvertedTask {
+            at: Location::file(""),
+            definition: task.clone(),
+            former_name: None,
+        };
+        let mut conversion =
+            Conversion { tasks: tasks.iter().map(converted).collect(), ..Conversion::default() };
+        // These jobs have no recorded origin, so the command has to suffice.
+        conversion.match_commands(present, &|task, job| loose_variables(task) == loose_variables(job));
+        for (task, converted) in tasks.iter_mut().zip(conversion.tasks) {
+            *task = converted.definition;
+        }
+        conversion.notes.into_iter().map(|note| note.text).collect()
     }
 
     /// Returns the names that jobs get given the existing tasks, and the number of notes.
@@ -447,7 +437,6 @@ mod tests {
         let jobs = [("a", "1", r"test -x a && a '\'"), ("b", "2", "b"), ("c", "3", "c")];
         let mut jobs = jobs.map(|job| stored(&job));
         jobs[2]["action"]["user"] = json!("app");
-        assert!(search_terms(&jobs).contains("test"));
         assert_eq!(assign_names(&mut jobs, &present.map(|job| stored(&job))), Vec::<String>::new());
         assert_eq!(jobs.each_ref().map(name), ["test", "b", "app"]);
     }

@@ -13,7 +13,7 @@ use super::{Conversion, Location, Note, NoteKind};
 /// A value, with its line and the importer's remarks about it.
 #[derive(Clone, Debug)]
 pub(super) struct Node {
-    /// For a value in a mapping, the line of its key. Absent for input that was already parsed.
+    /// For a value in a mapping, the line of its key.
     pub(super) line: Option<usize>,
     pub(super) content: Content,
     /// Whether it is a scalar without quotes, which may be a number or a boolean.
@@ -87,19 +87,6 @@ impl Node {
                 object.into()
             }
         }
-    }
-
-    pub(super) fn from_json(value: &Value) -> Self {
-        let content = match value {
-            Value::Null => Content::Null,
-            Value::String(text) => Content::Scalar(text.clone()),
-            Value::Bool(_) | Value::Number(_) => Content::Scalar(value.to_string()),
-            Value::Array(items) => Content::List(items.iter().map(Self::from_json).collect()),
-            Value::Object(fields) => Content::Mapping(
-                fields.iter().map(|(key, value)| (key.clone(), Self::from_json(value))).collect(),
-            ),
-        };
-        Self::new(None, content).typed_by_spelling(!value.is_string())
     }
 
     pub(super) fn entry(&self) -> Entry<'_> {

@@ -27,7 +27,7 @@ use serde_json::json;
 use self::settings::{Refusal, Settings};
 use self::specifiers::{Manager, Specifiers, UnitName};
 use self::unit_files::UnitFiles;
-use super::{Conversion, ConvertedTask, Imported, Location, put};
+use super::{Conversion, ConvertedTask, Location, put};
 
 /// A unit file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,10 +40,10 @@ pub struct Unit {
 
 /// Converts the timers among `units` to tasks. Reads no files, and so no drop-ins.
 #[must_use]
-pub fn systemd(units: &[Unit], zone: &str) -> Imported {
+pub fn convert_units(units: &[Unit], zone: &str) -> Conversion {
     let mut conversion = Conversion::default();
     Importer { files: UnitFiles::given(units), zone }.convert(&mut conversion);
-    conversion.into()
+    conversion
 }
 
 /// Converts the timers of a directory, or one timer file, with their services and drop-ins. `zone` applies to

@@ -118,7 +118,7 @@ pub use self::steps::placed_actions;
 pub use self::steps::{step_pointer, steps_pointer};
 pub use self::trigger::relative_time_error;
 pub use self::warnings::warnings;
-pub use self::without_cluster::{validate_without_cluster, warnings_without_cluster};
+pub use self::without_cluster::validate_without_cluster;
 pub use self::{
     compiler::Compiled,
     dates::{business_calendar_pointer, unfit_calendars},

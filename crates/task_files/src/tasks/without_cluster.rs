@@ -1,16 +1,15 @@
-//! Validation and warnings for a task whose cluster is unknown, so that everything that a cluster decides is allowed.
+//! Validation of a task whose cluster is unknown, so that everything that a cluster decides is allowed.
 
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::tasks::definition::Definition;
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{self, Node, ValidationError};
 use serde_json::Value;
 
 use super::{
     Compiled, ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, compiler,
-    definition_json, predecessor_names, warnings,
+    definition_json, predecessor_names,
 };
 
 /// Validates a task that may exist already, so its times may be in the past.
@@ -92,10 +91,4 @@ pub fn errors_beside(task: &Value, unresolved: &[String], now: Timestamp) -> Vec
             .any(|pointer| contains(pointer, &error.pointer) || contains(&error.pointer, pointer))
     });
     errors
-}
-
-/// The warnings that every node would give.
-#[must_use]
-pub fn warnings_without_cluster(definition: &Definition) -> Vec<String> {
-    warnings::named_warnings(definition, None).into_iter().map(|warning| warning.text).collect()
 }

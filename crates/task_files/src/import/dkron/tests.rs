@@ -2,12 +2,28 @@
 
 use super::*;
 
+/// The definitions and the printed notes of a conversion.
+#[derive(Debug, PartialEq)]
+struct Imported {
+    tasks: Vec<Value>,
+    notes: Vec<String>,
+}
+
+fn convert(files: &[(&str, &str)]) -> Imported {
+    let files = files.iter().map(|&(path, text)| SourceFile { path: path.into(), text: text.into() });
+    let found = convert_dkron(&Vec::from_iter(files), "UTC");
+    Imported {
+        tasks: found.tasks.into_iter().map(|task| task.definition).collect(),
+        notes: found.notes.iter().map(ToString::to_string).collect(),
+    }
+}
+
 /// Imports a shell job named `sweep`, with `fields` replacing its own.
 fn import(fields: &Value) -> Imported {
     let mut job =
         json!({ "name": "sweep", "executor": "shell", "executor_config": { "command": "/bin/true" } });
     job.as_object_mut().expect("an object").extend(fields.as_object().expect("an object").clone());
-    dkron(&[job], "UTC")
+    convert(&[("input", &job.to_string())])
 }
 
 #[test]
@@ -91,10 +107,7 @@ fn everything_that_is_left_out_is_listed_with_its_line() {
 {"name": "d", "parent_job": "x", "displayname": "\ud83d\ude00", "executor": "shell",
 	"executor_config": {"command": "d", "future": "1"}}
 ]"#;
-    let files = [("broken.json", "[{"), ("jobs.json", text)];
-    let found =
-        convert_dkron(&files.map(|(path, text)| SourceFile { path: path.into(), text: text.into() }), "UTC");
-    let found = Imported::from(found);
+    let found = convert(&[("broken.json", "[{"), ("jobs.json", text)]);
     assert!(found.notes[0].starts_with("broken.json:"), "{:?}", found.notes);
     let expected = [
         "jobs.json:4: `a` is not imported: executor `nats` is not supported; only `shell` and `http` are",
@@ -112,7 +125,7 @@ fn everything_that_is_left_out_is_listed_with_its_line() {
 fn the_largest_number_of_retries_is_reduced() {
     let found = import(&json!({ "retries": u64::MAX }));
     assert_eq!(found.tasks[0]["retry"]["max_attempts"], 1_000);
-    assert_eq!(found.notes, ["input: sweep: `retries` is reduced to 1000 attempts, the maximum"]);
+    assert_eq!(found.notes, ["input:1: sweep: `retries` is reduced to 1000 attempts, the maximum"]);
 }
 
 #[test]

@@ -192,9 +192,12 @@ fn the_largest_backoff_limit_is_reduced() {
     let job =
         json!({ "backoffLimit": u64::MAX, "template": { "spec": { "containers": [{ "image": "i" }] } } });
     let spec = json!({ "schedule": "@daily", "jobTemplate": { "spec": job } });
-    let imported = kubernetes(&[json!({ "kind": "CronJob", "spec": spec })], "UTC");
-    assert_eq!(imported.tasks[0]["retry"]["max_attempts"], 1_000);
-    assert_eq!(imported.notes, ["input: job: `spec.backoffLimit` is reduced to 1000 attempts, the maximum"]);
+    let imported = convert(&json!({ "kind": "CronJob", "spec": spec }).to_string());
+    assert_eq!(imported.tasks[0].definition["retry"]["max_attempts"], 1_000);
+    assert_eq!(
+        notes(&imported),
+        ["a.yaml:1: job: `spec.backoffLimit` is reduced to 1000 attempts, the maximum"]
+    );
 }
 
 #[test]

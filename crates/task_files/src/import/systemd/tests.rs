@@ -77,7 +77,8 @@ fn a_timer_and_its_service_become_a_task() {
     let service = "[Service]\nType=oneshot\nUser=backup\nEnvironment=PATH=/bin \"B=2 3\"\nTimeoutStartSec=90\n\
                    WorkingDirectory=~\nMemoryMax=1G\nNice=19\nExecStart=/usr/bin/backup --all\n";
     let units = [("backup.timer", timer), ("backup.service", service)];
-    let found = systemd(&units.map(|(name, text)| Unit { name: name.into(), text: text.into() }), "UTC");
+    let found =
+        convert_units(&units.map(|(name, text)| Unit { name: name.into(), text: text.into() }), "UTC");
     let expected = json!({
         "name": "backup", "description": "Nightly",
         "trigger": { "type": "cron", "expression": "0 0 2 * * *", "timezone": "UTC" },
@@ -87,7 +88,8 @@ fn a_timer_and_its_service_become_a_task() {
         },
         "timeout": "1m30s", "overlap": "queue_one", "misfire": { "policy": "run_latest" }, "jitter": "1m30s",
     });
-    assert_eq!(found, Imported { tasks: vec![expected], notes: Vec::new() });
+    assert_eq!(Vec::from_iter(found.tasks.into_iter().map(|task| task.definition)), [expected]);
+    assert!(found.notes.is_empty(), "{:?}", found.notes);
 }
 
 #[test]

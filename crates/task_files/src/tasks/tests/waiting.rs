@@ -64,5 +64,5 @@ fn what_cannot_work_is_refused_at_its_field() {
 fn a_join_by_date_needs_no_zone() {
     let trigger = json!({ "type": "after", "tasks": [TaskId(7).to_string()], "by": "date" });
     let join = definition(&json!({ "name": "job", "trigger": trigger, "deadline": "06:00", "script": "ls" }));
-    assert_eq!(warnings_without_cluster(&join), [""; 0]);
+    assert!(named_warnings(&join, None).is_empty());
 }
