@@ -324,7 +324,7 @@ fn only_one_module_looks_for_braces() {
     assert_no_violations(&violations, "looks for braces: use `escapement_domain::base::braces`");
 }
 
-/// Released signatures have `ProcessRules`, and with it the types of its fields.
+/// The compiler checks programs against a node's `ProcessRules`, and thus needs the types of its fields.
 #[test]
 fn documents_need_only_a_nodes_rules_from_the_executor() {
     let allowed = ["ProcessRules", "ProcessPolicy", "ProcessUsers", "ProgramUser", "EnvDeny"];

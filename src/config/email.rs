@@ -41,19 +41,11 @@ pub struct EmailError {
 }
 
 impl EmailConfig {
-    /// Creates the mail server client.
-    ///
-    /// # Errors
-    /// [`EmailError`] if the password cannot be read.
-    pub fn load(&self) -> Result<Option<MailServer>, EmailError> {
-        self.load_with_ca_file(None)
-    }
-
-    /// As [`EmailConfig::load`], and trusts the certificates in `ca_file` in addition to the system's.
+    /// Creates the mail server client, which trusts the certificates in `ca_file` in addition to the system's.
     ///
     /// # Errors
     /// [`EmailError`] when the password or the certificates cannot be read.
-    pub(crate) fn load_with_ca_file(&self, ca_file: Option<&Path>) -> Result<Option<MailServer>, EmailError> {
+    pub(crate) fn load(&self, ca_file: Option<&Path>) -> Result<Option<MailServer>, EmailError> {
         let authorities = ca_file.map(|path| {
             read_authorities(path).map_err(|source| EmailError {
                 key: "execution.ca_file",
@@ -79,7 +71,7 @@ impl Config {
     /// Loads the mail server, if one is configured, with the certificate authorities of `execution.ca_file`.
     pub(crate) fn load_mail_server(&self) -> Result<Option<MailServer>, EmailError> {
         let ca_file = self.execution.route.ca_file.as_deref();
-        self.email.as_ref().map_or(Ok(None), |email| email.load_with_ca_file(ca_file))
+        self.email.as_ref().map_or(Ok(None), |email| email.load(ca_file))
     }
 }
 

@@ -400,6 +400,7 @@ fn serve_options(
         tls: tls.api.as_ref().map(api_server_config).transpose()?,
         authorities: tls.peers.as_ref().map(|peers| peers.authorities_file()),
         spans,
+        shards: None,
         #[cfg(feature = "oidc")]
         identity_provider: config.oidc.as_ref().map(crate::config::OidcConfig::load).transpose()?,
     })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use escapement_actors::local_replica::LocalReplica;
 use escapement_domain::messages::record::Hash;
-use escapement_http::{HttpShardLink, ServeOptions, ServerHandle, serve_linked};
+use escapement_http::{HttpShardLink, ServeOptions, ServerHandle};
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::Keys;
 use escapement_service::Service;
@@ -39,7 +39,8 @@ pub(super) fn serve_api(
         service.shard_service().connect(Arc::new(link.clone()));
         service.shard_service().check_shards_at_start(shards.wait_at_start);
     }
-    Ok(serve_linked(listener, service.clone(), keys.clone(), metrics.clone(), options, link)?)
+    let options = ServeOptions { shards: link, ..options };
+    Ok(escapement_http::serve(listener, service.clone(), keys.clone(), metrics.clone(), options)?)
 }
 
 /// The link to the other shards, if the configuration has any.

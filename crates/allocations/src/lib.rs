@@ -2,8 +2,6 @@
 //!
 //! It is internal, and only for tests.
 
-#![doc(hidden)]
-
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 

@@ -150,20 +150,12 @@ impl Proof {
         })
     }
 
-    /// Verifies the record against the checkpoint, and returns both.
+    /// Verifies the record against the checkpoint, and returns both. For a decision on an approval, also returns the
+    /// approver, the definition, the parameters and the artifacts as JSON.
     ///
     /// # Errors
     /// [`ProofError`].
-    pub fn check(&self) -> Result<(AuditEvent, Checkpoint), ProofError> {
-        self.check_with_approval().map(|(event, checkpoint, _)| (event, checkpoint))
-    }
-
-    /// As [`Proof::check`]. For a decision on an approval, also returns the approver, the definition, the
-    /// parameters and the artifacts as JSON.
-    ///
-    /// # Errors
-    /// [`ProofError`].
-    pub fn check_with_approval(&self) -> Result<(AuditEvent, Checkpoint, Option<Value>), ProofError> {
+    pub fn check(&self) -> Result<(AuditEvent, Checkpoint, Option<Value>), ProofError> {
         let checkpoint = Checkpoint::read(self.checkpoint.get())?;
         if checkpoint.signature.is_none() {
             return Err(ProofError::Unsigned);

@@ -15,4 +15,4 @@ pub use control::ServerControl;
 pub use escapement_api::IdentityProvider;
 pub use escapement_api::problem::Problem;
 pub use escapement_api::{HttpShardLink, OnceLink, tasks_schema};
-pub use server::{ServeError, ServeOptions, ServerHandle, listen, serve, serve_linked};
+pub use server::{ServeError, ServeOptions, ServerHandle, listen, serve};

@@ -60,7 +60,6 @@ const LISTEN_BACKLOG: i32 = 2_048;
 const CONNECTIONS_MAX: usize = 10_000;
 
 /// How the API is served.
-#[derive(Debug)]
 pub struct ServeOptions {
     /// The number of worker threads.
     pub workers: usize,
@@ -80,6 +79,8 @@ pub struct ServeOptions {
     pub authorities: Option<PathBuf>,
     /// Receives the spans of traced requests.
     pub spans: Spans,
+    /// Forwards requests to their tenant's shard.
+    pub shards: Option<crate::HttpShardLink>,
     /// The identity provider for dashboard sign-in.
     #[cfg(feature = "oidc")]
     pub identity_provider: Option<super::IdentityProvider>,
@@ -98,6 +99,7 @@ impl Default for ServeOptions {
             once: None,
             authorities: None,
             spans: Spans::default(),
+            shards: None,
             #[cfg(feature = "oidc")]
             identity_provider: None,
         }
@@ -175,22 +177,7 @@ pub fn serve(
     metrics: Metrics,
     options: ServeOptions,
 ) -> Result<ServerHandle, ServeError> {
-    serve_linked(listener, service, keys, metrics, options, None)
-}
-
-/// As [`serve`]. With a link, requests are forwarded to their tenant's shard.
-///
-/// # Errors
-/// [`ServeError`].
-pub fn serve_linked(
-    listener: TcpListener,
-    service: Service,
-    keys: Keys,
-    metrics: Metrics,
-    options: ServeOptions,
-    shards: Option<crate::HttpShardLink>,
-) -> Result<ServerHandle, ServeError> {
-    let ServeOptions { workers, origins, tls, spans, .. } = options;
+    let ServeOptions { workers, origins, tls, spans, shards, .. } = options;
     let admission = Admission::new(&service, keys, options.requests_per_second, options.once);
     admission.trust_proxies(options.trusted_proxies);
     let forwarder = Forwarder::new(options.authorities.filter(|_| tls.is_some()).as_deref())?;

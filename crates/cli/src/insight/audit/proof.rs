@@ -112,7 +112,7 @@ pub(crate) fn check_proof(
     let document = read_document(file)?;
     let proof: Proof =
         serde_json::from_str(document.get()).map_err(|error| refused(file, &ProofError::from(error)))?;
-    let (event, checkpoint, approval) = proof.check_with_approval().map_err(|error| refused(file, &error))?;
+    let (event, checkpoint, approval) = proof.check().map_err(|error| refused(file, &error))?;
     if let Some(trusted) = trusted
         && read_checkpoint(trusted)? != checkpoint
     {
