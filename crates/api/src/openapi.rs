@@ -5,7 +5,6 @@
 pub(crate) mod parameters;
 mod permissions;
 mod released_clients;
-mod shared_fields;
 mod tasks_schema;
 mod workflow_steps;
 
@@ -54,7 +53,6 @@ pub(crate) fn served() -> String {
     // The annotations consist of strings and numbers, which always serialise.
     let mut document = serde_json::to_value(Document::openapi()).unwrap_or_default();
     let schemas = &mut document["components"]["schemas"];
-    shared_fields::add_to(schemas);
     released_clients::add_to(schemas);
     workflow_steps::forbid_nesting(schemas);
     document.to_string()

@@ -1,5 +1,7 @@
-//! Keeps programs compiling that use a client generated from an earlier description. Nothing here describes
-//! behaviour: the added fields were never accepted or returned, and each says so and is deprecated.
+//! Keeps programs compiling that use a client generated from an earlier description.
+//!
+//! Only what no type can declare belongs here: fields and schemas that nothing reads or returns, and flat objects,
+//! because a flattened field becomes an `allOf`, which changes the types of generated clients.
 
 use escapement_domain::base::collecting::CollectTree as _;
 use serde_json::{Map, Value, json};
@@ -22,6 +24,18 @@ const EVENT_FIELDS: [&str; 11] = [
     "type",
 ];
 
+const CORRECTION: &[&str] = &["parameters", "unset", "latest", "again"];
+/// A request body, the path of the schema that declares further fields of it, and their names.
+const SHARED_FIELDS: [(&str, &str, &[&str]); 6] = [
+    ("AlertDefinition", "/Alert", &["pointer", "step", "above", "below", "since", "within", "short"]),
+    ("BackfillRange", "/RunRequest", &["parameters"]),
+    ("ExecutionRetry", "/RetryCorrection", CORRECTION),
+    ("RunRetry", "/RetryCorrection", CORRECTION),
+    // These response fields may be sent back, and are ignored.
+    ("LimitCapacity", "/Limit", &["running_by", "waiting_by"]),
+    ("PoolCapacity", "/Pool/allOf/1", &["held_by", "waiting_by"]),
+];
+
 fn fields(names: &[&str]) -> Map<String, Value> {
     let field =
         |name: &&str| ((*name).to_owned(), json!({ "description": DEPRECATION_NOTE, "deprecated": true }));
@@ -41,15 +55,10 @@ pub(super) fn add_to(schemas: &mut Value) {
     let either = json!([{ "$ref": completion["$ref"] }, { "$ref": "#/components/schemas/FormerCompletion" }]);
     *completion = json!({ "description": completion["description"], "anyOf": either });
 
-    if let Some(publication) = schemas["Publication"].as_object_mut() {
-        // `name` was not documented as required, although a request without it is rejected.
-        publication.remove("required");
-    }
     if let Some(published) = schemas["Publication"]["properties"].as_object_mut() {
         published.extend(fields(&EVENT_FIELDS));
     }
-    // Responses always have both fields, and generated clients declare them as required.
-    schemas["CircuitBreaker"]["required"] = json!(["failure_threshold", "open_for"]);
+    flatten_bodies(schemas);
     flatten_task(schemas);
     // Lists omit the field, so generated clients have another type for their items.
     if let Some(listed) =
@@ -69,6 +78,18 @@ pub(super) fn add_to(schemas: &mut Value) {
         },
         "required": ["items"],
     });
+}
+
+/// Adds to request bodies the fields that they accept, but that another type declares.
+fn flatten_bodies(schemas: &mut Value) {
+    for (body, source, names) in SHARED_FIELDS {
+        for name in names {
+            let field = schemas.pointer(&format!("{source}/properties/{name}")).cloned();
+            schemas[body]["properties"][name] = field.unwrap_or_default();
+        }
+    }
+    schemas["BackfillRange"]["properties"]["parameters"]["description"] =
+        "Values for the task's parameters. They take precedence over those of the schedules.".into();
 }
 
 /// Describes a task as one flat object, as the first release did.

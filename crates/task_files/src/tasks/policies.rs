@@ -95,14 +95,18 @@ request_body! {
 request_body! {
     /// When to stop calling a target that keeps failing.
     #[derive(Debug, ToSchema)]
+    // Responses always have both fields, so the schema requires them, although a request may omit them.
     pub(crate) struct CircuitBreaker("circuit_breaker") for domain::CircuitBreaker {
         /// How many consecutive failures open the breaker.
-        failure_threshold: u32 =
-            optional(read::integer(1..=FAILURE_THRESHOLD_MAX))
-            or domain::CircuitBreaker::DEFAULT.failure_threshold,
+        failure_threshold: u32 = required_among(|fields, errors| {
+            let given = fields.read("failure_threshold", errors, read::integer(1..=FAILURE_THRESHOLD_MAX));
+            given.or(Some(domain::CircuitBreaker::DEFAULT.failure_threshold))
+        }),
         /// How long it stays open.
-        open_for: Span as String =
-            optional(read::span(Span(1)..=SPAN_MAX)) or domain::CircuitBreaker::DEFAULT.open_for,
+        open_for: Span as String = required_among(|fields, errors| {
+            let given = fields.read("open_for", errors, read::span(Span(1)..=SPAN_MAX));
+            given.or(Some(domain::CircuitBreaker::DEFAULT.open_for))
+        }),
     }
 }
 

@@ -12,7 +12,8 @@ request_body! {
     #[derive(Clone, Debug, PartialEq, Eq, ToSchema)]
     pub struct Publication("an event") {
         /// The event name.
-        #[schema(max_length = 256, example = "build.finished")]
+        // The first release did not describe it as required, and its generated clients may omit it.
+        #[schema(required = false, max_length = 256, example = "build.finished")]
         name: Arc<str> as String = required(read::into(read::line(EVENT_NAME_BYTES_MAX))),
         /// Any JSON, up to 16 KiB. Filters match against it, and inputs are read from it.
         #[schema(example = json!({ "branch": "main", "commit": "4f2a91c" }))]
