@@ -5,6 +5,8 @@
 //! cursor can only name a position in a list that its holder may read anyway.
 
 use escapement_domain::base::collecting::SharedSort as _;
+use escapement_domain::base::identifier::TaskId;
+use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::List;
 use sha2::{Digest as _, Sha256};
 
@@ -106,6 +108,15 @@ impl Page {
         let next_cursor = named.last().filter(|_| more).map(|(name, _)| self.cursor(name));
         List { items: named.into_iter().map(|(_, item)| item).collect(), next_cursor }
     }
+}
+
+/// Decodes the scheduled time and the task from a cursor.
+pub(crate) fn occurrence_position(bytes: [u8; 24]) -> (Timestamp, TaskId) {
+    let mut at = [0; 8];
+    let mut task = [0; 16];
+    at.copy_from_slice(&bytes[..8]);
+    task.copy_from_slice(&bytes[8..]);
+    (Timestamp(i64::from_be_bytes(at)), TaskId(u128::from_be_bytes(task)))
 }
 
 #[cfg(test)]

@@ -33,6 +33,9 @@ use crate::middleware::entry::Shared;
 use crate::middleware::revocation::Credential;
 use crate::shards::proxy::Journey;
 
+/// What a handler returns.
+pub type HandlerResult = Result<actix_web::HttpResponse, Problem>;
+
 /// The default page size.
 const LIMIT_DEFAULT: usize = 100;
 /// The maximum page size.

@@ -29,12 +29,10 @@ use utoipa::ToSchema;
 use crate::middleware::entry::Shared;
 use crate::openapi::parameters::ExecutionInPath;
 use crate::problem::Problem;
-use crate::request::{Content, Report};
+use crate::request::{Content, HandlerResult, Report};
 
 /// How long the response to a download waits for the file. An agent gives a node 30 seconds.
 const FIRST_CHUNK_WAIT: Duration = Duration::from_secs(25);
-
-type HandlerResult = Result<HttpResponse, Problem>;
 
 /// The path of the heartbeat.
 pub(crate) const SYNC_PATH: &str = "/api/agent/sync";

@@ -9,7 +9,7 @@ use escapement_service::admin::changes::UndoOptions;
 use crate::cursor::Listing;
 use crate::openapi::parameters::{Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// The maximum number of changes in a page, because they can have whole definitions.
 const PAGE_MAX: usize = 100;
@@ -37,7 +37,7 @@ fn id_in(call: &Call) -> Result<u64, Problem> {
     ),
     responses((status = 200, description = "A page of results", body = List<RecordedChange>))
 )]
-pub(crate) async fn list(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn list(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let (of, limit) = (parameters.read("of", subject), parameters.limit().min(PAGE_MAX));
@@ -59,7 +59,7 @@ pub(crate) async fn list(call: Call) -> Result<HttpResponse, Problem> {
     params(("change" = u64, Path, description = "The change's id"), ReadConsistency),
     responses((status = 200, description = "The change", body = RecordedChange), (status = 404, description = "Not found"))
 )]
-pub(crate) async fn get(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn get(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
@@ -91,7 +91,7 @@ pub(crate) async fn get(call: Call) -> Result<HttpResponse, Problem> {
         (status = 422, description = "An earlier value is no longer valid"),
     )
 )]
-pub(crate) async fn undo(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+pub(crate) async fn undo(call: Call, body: Content) -> HandlerResult {
     let (mut parameters, mut options) = (call.parameters()?, UndoOptions::default());
     options.is_dry = parameters.flag("dry_run");
     options.is_forced = parameters.flag("force");

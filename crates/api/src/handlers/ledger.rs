@@ -16,11 +16,10 @@ use escapement_service::tasks::ledger::{DAYS_MAX, LedgerQuery};
 use escapement_service::{Caller, LargeRead, ServiceError};
 use utoipa::ToSchema;
 
-use super::audit::place;
-use crate::cursor::Listing;
+use crate::cursor::{Listing, occurrence_position};
 use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, TaskInPath};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 const PAGE_DEFAULT: usize = 100;
 
@@ -88,7 +87,7 @@ fn filter(text: &str) -> Result<String, String> {
         (status = 503, description = "The ledger is catching up"),
     )
 )]
-pub async fn get(call: Call) -> Result<HttpResponse, Problem> {
+pub async fn get(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let from = parameters.read("from", date);
@@ -108,7 +107,7 @@ pub async fn get(call: Call) -> Result<HttpResponse, Problem> {
     let wanted = parameters.read("verdict", verdicts).unwrap_or_else(|| Verdict::ALL.into());
     let limit = parameters.number("limit", 1..=PAGE_MAX as u64).and_then(|limit| usize::try_from(limit).ok());
     let listing = Listing::new("ledger", caller.tenant()).filtered(&format!("{query:?} {wanted:?}"));
-    let after = parameters.cursor(|text| listing.position(text).map(place));
+    let after = parameters.cursor(|text| listing.position(text).map(occurrence_position));
     parameters.finish()?;
 
     let _turn = call.service.take_turn(&caller, LargeRead::Report).await;
@@ -186,7 +185,7 @@ pub(super) fn item(call: &Call, caller: &Caller, task: TaskId, entry: &Entry) ->
         (status = 503, description = "The ledger is catching up"),
     )
 )]
-pub(crate) async fn health(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn health(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
@@ -230,7 +229,7 @@ pub(crate) async fn health(call: Call) -> Result<HttpResponse, Problem> {
         (status = 422, description = "Validation failed, or the ledger lists no failed or missing occurrence at that time"),
     )
 )]
-pub(crate) async fn resolve(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+pub(crate) async fn resolve(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;

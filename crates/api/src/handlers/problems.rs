@@ -14,8 +14,7 @@ use escapement_service::monitoring::problems;
 use super::ledger::item;
 use crate::cursor::Listing;
 use crate::openapi::parameters::{Paging, ReadConsistency};
-use crate::problem::Problem;
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 
 /// The tasks that one problem names.
 const TASKS_MAX: usize = 20;
@@ -65,7 +64,7 @@ fn newest(call: &Call, caller: &Caller, mut entries: Vec<(TaskId, Entry)>) -> Ve
         (status = 503, description = "The ledger is catching up, so the health is unknown"),
     )
 )]
-pub(crate) async fn list(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn list(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let page = Listing::new("problems", caller.tenant()).page(&mut parameters);

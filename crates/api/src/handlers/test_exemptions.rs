@@ -6,10 +6,7 @@ use escapement_responses::test_exemptions::TestExemption;
 use escapement_service::runs::test_results::{TargetName, WantedTestExemption};
 
 use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, TaskInPath};
-use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Lists a task's quarantined test cases by name, and then the runs that are excluded from flakiness.
 #[utoipa::path(

@@ -14,9 +14,7 @@ use crate::cursor::Listing;
 use crate::middleware::limited_keys::check_names;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Creates an API key, to be sent as `Authorization: Bearer esc_…`. The key is returned only once.
 #[utoipa::path(

@@ -9,9 +9,7 @@ use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::put_response;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Gives a user, an API key or a group a role on the tasks that have certain labels.
 #[utoipa::path(

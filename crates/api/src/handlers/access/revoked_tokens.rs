@@ -8,9 +8,7 @@ use escapement_service::admin::access::input::{TokenToRevoke, token_to_revoke};
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Revokes a JSON Web Token of the caller's tenant by its `jti`.
 #[utoipa::path(

@@ -6,7 +6,7 @@ use escapement_service::admin::shards::ImportStep;
 
 use crate::handlers::cluster::backup::streamed;
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// Exports a tenant: its state at one log index, and the events that led to it, without output and artifacts.
 ///
@@ -25,7 +25,7 @@ use crate::request::{Call, Content};
         (status = 409, description = "The tenant is on another shard, or is being handed over or imported"),
     )
 )]
-pub(crate) async fn export(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn export(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
@@ -48,7 +48,7 @@ pub(crate) async fn export(call: Call) -> Result<HttpResponse, Problem> {
         (status = 422, description = "The body is not a step of an export"),
     )
 )]
-pub(crate) async fn import(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+pub(crate) async fn import(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let step = ImportStep::parse(call.required_content(&body)?).map_err(Problem::invalid)?;
     let caller = call.writer(None)?;
@@ -70,7 +70,7 @@ pub(crate) async fn import(call: Call, body: Content) -> Result<HttpResponse, Pr
         (status = 409, description = "The tenant is on another shard, or is being handed over or imported"),
     )
 )]
-pub(crate) async fn resume(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+pub(crate) async fn resume(call: Call, body: Content) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let with_tasks = !parameters.flag("keep_tasks_paused");
     parameters.finish()?;

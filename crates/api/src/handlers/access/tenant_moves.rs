@@ -5,7 +5,7 @@ use escapement_responses::tenants::TenantMove;
 use escapement_service::admin::shards::{MoveTarget, move_target};
 
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// Starts moving a tenant to another shard. Nothing changes if it is on its way there, or is already there.
 #[utoipa::path(
@@ -20,7 +20,7 @@ use crate::request::{Call, Content};
         (status = 422, description = "Validation failed"),
     )
 )]
-pub(crate) async fn start(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+pub(crate) async fn start(call: Call, body: Content) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let is_forced = parameters.flag("force");
     parameters.finish()?;
@@ -49,7 +49,7 @@ pub(crate) async fn start(call: Call, body: Content) -> Result<HttpResponse, Pro
         (status = 404, description = "Tenant not found"),
     )
 )]
-pub(crate) async fn get(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn get(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
@@ -72,7 +72,7 @@ pub(crate) async fn get(call: Call) -> Result<HttpResponse, Problem> {
         (status = 409, description = "The move's phase does not allow it"),
     )
 )]
-pub(crate) async fn abort(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+pub(crate) async fn abort(call: Call, body: Content) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let abandons_source = parameters.flag("abandon_source");
     parameters.finish()?;

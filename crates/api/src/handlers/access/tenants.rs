@@ -7,8 +7,7 @@ use escapement_service::admin::shards::Inventory;
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
-use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// Lists the tenants of all shards, with their load.
 #[utoipa::path(
@@ -23,7 +22,7 @@ use crate::request::{Call, Content};
         (status = 403, description = "Requires the cluster-admin role"),
     )
 )]
-pub(crate) async fn list(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn list(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let name = parameters.text("name");
@@ -49,7 +48,7 @@ pub(crate) async fn list(call: Call) -> Result<HttpResponse, Problem> {
         (status = 409, description = "The tenant has a legal hold or is being moved, or copies may remain on another shard"),
     )
 )]
-pub(crate) async fn delete(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+pub(crate) async fn delete(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     call.no_content(&body)?;
     let caller = call.writer(None)?;

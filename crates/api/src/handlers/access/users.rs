@@ -8,9 +8,7 @@ use escapement_service::admin::access::input::{UserToDisable, user_to_disable};
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Disables a user by the `sub` of their tokens. Their tokens are rejected, and occurrences of the tasks they
 /// own are skipped. `GET /api/owners/{name}/tasks` lists those tasks. The API keys whose current secret they have got are

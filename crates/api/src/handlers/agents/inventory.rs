@@ -15,9 +15,7 @@ use escapement_service::workers::agents::input::{WantedAgentLabels, WantedDrain,
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 fn agent_response(call: &Call, caller: &Caller, view: AgentView) -> Agent {
     let terms = call.service.agent_service().drain_terms(caller, &view.name);

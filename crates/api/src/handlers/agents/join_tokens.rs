@@ -9,9 +9,7 @@ use escapement_service::workers::agents::input::{WantedJoinToken, join_token};
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Creates a join token, which fixes the tenant and the labels of new agents. The token is returned only once.
 #[utoipa::path(

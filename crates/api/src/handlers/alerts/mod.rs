@@ -10,12 +10,10 @@ use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::put_response;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// The default time range for testing a rule.
 const RANGE_DEFAULT: Span = Span::hours(7 * 24);
-
-type HandlerResult = Result<HttpResponse, Problem>;
 
 /// Creates or replaces an alert rule.
 #[utoipa::path(

@@ -10,7 +10,7 @@ use escapement_service::tasks::redaction::conceal_event;
 use futures::stream;
 
 use crate::problem::Problem;
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 
 /// The header with the position at which a reconnecting client resumes.
 const LAST_EVENT_ID: &str = "Last-Event-ID";
@@ -32,7 +32,7 @@ const KEEP_ALIVE: &str = ": nothing yet\n\n";
     ),
     responses((status = 200, description = "A stream of events", body = ServerSentEvent, content_type = "text/event-stream"))
 )]
-pub(crate) async fn stream(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn stream(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let kinds = parameters.text("type").unwrap_or_default();

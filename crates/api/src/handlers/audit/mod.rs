@@ -18,10 +18,9 @@ use escapement_service::context::read_models::EventQuery;
 use escapement_service::tasks::schedules::fires::FiresQuery;
 use escapement_service::{LargeRead, ServiceError};
 
-use crate::cursor::Listing;
+use crate::cursor::{Listing, occurrence_position};
 use crate::openapi::parameters::{Paging, ReadConsistency};
-use crate::problem::Problem;
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 
 /// Lists a tenant's events, oldest first.
 #[utoipa::path(
@@ -40,7 +39,7 @@ use crate::request::Call;
         (status = 403, description = "The caller's role does not allow this"),
     )
 )]
-pub(crate) async fn events(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn events(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let after = parameters.number("after", 0..=u64::MAX);
@@ -78,7 +77,7 @@ pub(crate) async fn events(call: Call) -> Result<HttpResponse, Problem> {
         (status = 403, description = "The caller's role does not allow this"),
     )
 )]
-pub(crate) async fn chains(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn chains(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let tenant = parameters.text("tenant");
@@ -108,7 +107,7 @@ pub(crate) async fn chains(call: Call) -> Result<HttpResponse, Problem> {
         (status = 409, description = "The cluster has no signing key"),
     )
 )]
-pub(crate) async fn checkpoint(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn checkpoint(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let tenant = parameters.text("tenant");
@@ -138,7 +137,7 @@ pub(crate) async fn checkpoint(call: Call) -> Result<HttpResponse, Problem> {
         (status = 403, description = "The caller's role does not allow this"),
     )
 )]
-pub(crate) async fn blocks(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn blocks(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let from = parameters.number("from", 1..=u64::MAX);
@@ -165,7 +164,7 @@ pub(crate) async fn blocks(call: Call) -> Result<HttpResponse, Problem> {
         (status = 409, description = "The tenant has too many tasks"),
     )
 )]
-pub(crate) async fn scheduling_state(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn scheduling_state(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let from = parameters.instant("from").unwrap_or_else(|| call.service.now());
@@ -189,7 +188,7 @@ pub(crate) async fn scheduling_state(call: Call) -> Result<HttpResponse, Problem
         (status = 403, description = "Requires the cluster-admin role"),
     )
 )]
-pub(crate) async fn base(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn base(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let piece = parameters.number("piece", 0..=u64::MAX);
@@ -222,7 +221,7 @@ pub(crate) async fn base(call: Call) -> Result<HttpResponse, Problem> {
         (status = 422, description = "The range holds too many occurrences"),
     )
 )]
-pub(crate) async fn fires(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn fires(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let from = parameters.required_instant("from");
@@ -236,7 +235,7 @@ pub(crate) async fn fires(call: Call) -> Result<HttpResponse, Problem> {
     let range = Range { from: from.unwrap_or_default(), to: to.unwrap_or_default() };
     let filters = format!("{range:?} {task:?} {tenant:?}");
     let listing = Listing::new("fires", caller.tenant()).filtered(&filters);
-    let after = parameters.cursor(|text| listing.position(text).map(place));
+    let after = parameters.cursor(|text| listing.position(text).map(occurrence_position));
     parameters.finish()?;
     let query = FiresQuery { range, task, after, limit };
     let page = call.service.schedule_service().audit_fires(&caller, tenant.as_deref(), &query).await?;
@@ -252,13 +251,4 @@ pub(crate) async fn fires(call: Call) -> Result<HttpResponse, Problem> {
         as_of: page.as_of.to_string(),
         zone_data: zone_data_version().into(),
     }))
-}
-
-/// Decodes the scheduled time and the task from a cursor.
-pub(super) fn place(bytes: [u8; 24]) -> (Timestamp, TaskId) {
-    let mut at = [0; 8];
-    let mut task = [0; 16];
-    at.copy_from_slice(&bytes[..8]);
-    task.copy_from_slice(&bytes[8..]);
-    (Timestamp(i64::from_be_bytes(at)), TaskId(u128::from_be_bytes(task)))
 }

@@ -8,8 +8,7 @@ use escapement_actors::concurrency;
 use futures::stream;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::problem::Problem;
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 
 /// Chunks buffered for the client. The backup writer blocks when the buffer is full.
 const BUFFERED_CHUNKS: usize = 4;
@@ -26,7 +25,7 @@ const BUFFERED_CHUNKS: usize = 4;
         (status = 403, description = "Requires the cluster-admin role"),
     )
 )]
-pub(crate) async fn create(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn create(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let has_files = parameters.flag("files");

@@ -15,9 +15,7 @@ use escapement_service::admin::shards::SweepCursor;
 
 use crate::openapi::parameters::IdempotencyKey;
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Returns the cluster's members and its leader.
 #[utoipa::path(

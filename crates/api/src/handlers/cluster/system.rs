@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use crate::middleware::entry::Shared;
 use crate::openapi::served;
 use crate::problem::Problem;
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 use crate::site;
 
 /// A node's health.
@@ -36,14 +36,14 @@ pub(crate) async fn healthz() -> HttpResponse {
         (status = 503, description = "The node is not ready"),
     )
 )]
-pub(crate) async fn readyz(shared: web::Data<Shared>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn readyz(shared: web::Data<Shared>) -> HandlerResult {
     shared.service.ready().await.map_err(Problem::not_ready)?;
     Ok(HttpResponse::Ok().json(Health { status: "ready" }))
 }
 
 /// Returns this node's metrics for Prometheus.
 #[utoipa::path(get, path = "/metrics", operation_id = "get_metrics", tag = "system", responses((status = 200, description = "OpenMetrics text", body = String, content_type = "application/openmetrics-text")))]
-pub(crate) async fn metrics(call: Call, shared: web::Data<Shared>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn metrics(call: Call, shared: web::Data<Shared>) -> HandlerResult {
     let queues = call.service.limit_service().scraped_queues(&call.reader(&mut call.parameters()?));
     let text = shared.metrics.encode_with_queues(&queues, call.service.now());
     Ok(HttpResponse::Ok().insert_header((CONTENT_TYPE, Metrics::content_type())).body(text))

@@ -13,8 +13,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{ExecutionInPath, Paging, ReadConsistency};
-use crate::problem::Problem;
-use crate::request::{Call, Parameters};
+use crate::request::{Call, HandlerResult, Parameters};
 
 /// Characters that are percent-encoded in a file name (RFC 8187).
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
@@ -39,7 +38,7 @@ fn attempt(parameters: &mut Parameters) -> Option<u32> {
         (status = 404, description = "Not found"),
     )
 )]
-pub(crate) async fn list(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn list(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let id = call.execution()?;
@@ -79,18 +78,14 @@ fn decode_cursor(bytes: [u8; 16]) -> ArtifactCursor {
         (status = 404, description = "Not found, or expired"),
     )
 )]
-pub(crate) async fn download(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn download(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     respond_with_file(&call, &caller, parameters).await
 }
 
 /// Responds with the artifact that the query names.
-pub async fn respond_with_file(
-    call: &Call,
-    caller: &Caller,
-    mut parameters: Parameters,
-) -> Result<HttpResponse, Problem> {
+pub async fn respond_with_file(call: &Call, caller: &Caller, mut parameters: Parameters) -> HandlerResult {
     let attempt = attempt(&mut parameters);
     let path = parameters.text("path").unwrap_or_default();
     if path.is_empty() {

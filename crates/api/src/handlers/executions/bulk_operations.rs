@@ -13,9 +13,7 @@ use escapement_service::runs::executions::corrections::RetryCorrection;
 use super::dead_letters::not_retried;
 use crate::openapi::parameters::{ExecutionSearch, IdempotencyKey, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 fn operation_in(call: &Call) -> Result<CommandId, Problem> {
     let id = call.segment("id").parse();

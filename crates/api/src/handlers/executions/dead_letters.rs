@@ -12,9 +12,7 @@ use super::search::list_name;
 use super::{filter, summarized_responses};
 use crate::openapi::parameters::{ExecutionSearch, Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content, Parameters};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult, Parameters};
 
 /// The list's name in its cursors.
 const LIST: &str = "dead-letters";

@@ -37,9 +37,7 @@ use crate::openapi::parameters::{
     ExecutionInPath, ExecutionSearch, IdempotencyKey, Paging, ReadConsistency, WaitForEnd,
 };
 use crate::problem::Problem;
-use crate::request::{Call, Content, Parameters};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult, Parameters};
 
 /// Length of an encoded position in a log.
 const LOG_POSITION_BYTES: usize = 12;

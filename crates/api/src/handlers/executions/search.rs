@@ -6,9 +6,8 @@ use escapement_domain::executions::state::Status;
 use escapement_formats::json::unknown_name_error;
 use escapement_responses::failure_groups::{ExecutionCount, FailureGroups};
 
-use super::HandlerResult;
 use crate::openapi::parameters::{ExecutionSearch, ReadConsistency, TaskInPath};
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 
 /// The name of a list in its cursors, which ties them to a search.
 pub(super) fn list_name(list: &str, search: &ExecutionFilter) -> String {

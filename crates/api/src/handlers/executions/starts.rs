@@ -6,8 +6,7 @@ use escapement_service::context::read_models::EventQuery;
 use escapement_service::runs::executions::start_lookup::StartSearch;
 
 use crate::cursor::Listing;
-use crate::problem::Problem;
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 
 const EVENTS_PER_PAGE: usize = 1_000;
 
@@ -22,7 +21,7 @@ const EVENTS_PER_PAGE: usize = 1_000;
     ),
     responses((status = 200, description = "The result of the search", body = FoundStart))
 )]
-pub(crate) async fn find(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn find(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let key = parameters.text("idempotency_key").unwrap_or_default();

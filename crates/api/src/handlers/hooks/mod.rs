@@ -13,9 +13,7 @@ use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::put_response;
-use crate::request::{Call, Content, Report};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult, Report};
 
 /// Creates or replaces a hook: a URL at which another system publishes events with its webhooks. A replaced
 /// hook keeps its URL.

@@ -11,9 +11,7 @@ use crate::cursor::Listing;
 use crate::middleware::forwarding::queue_details;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 fn invalid(error: ValidationError) -> Problem {
     Problem::invalid(vec![error])

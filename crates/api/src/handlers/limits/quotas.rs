@@ -11,9 +11,7 @@ use escapement_service::workers::limits::quota_input::{QuotaBounds, quota, quota
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Sets a tenant's quota, replacing the previous one.
 #[utoipa::path(

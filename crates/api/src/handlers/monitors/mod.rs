@@ -15,9 +15,7 @@ use escapement_service::monitoring::monitors::NOT_A_MONITOR;
 use crate::cursor::Listing;
 use crate::openapi::parameters::{Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::Call;
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, HandlerResult};
 
 /// Lists monitors, oldest first.
 #[utoipa::path(

@@ -5,8 +5,7 @@ use escapement_responses::monitors::{PingAddress, PingKey};
 use escapement_service::ServiceError;
 use escapement_service::monitoring::monitors::PING_SECRET_PURPOSE;
 
-use super::HandlerResult;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// The secret from which ping keys are derived; `None` on a node that can only verify tokens.
 pub(super) fn secret(call: &Call) -> Option<[u8; 32]> {

@@ -15,10 +15,10 @@ use escapement_service::monitoring::monitors::{
     PING_BODY_BYTES_MAX, PingReport, TENANT_KEY_LENGTH, ping_caller,
 };
 
-use super::{HandlerResult, body, ping_keys};
+use super::{body, ping_keys};
 use crate::middleware::entry::VerbatimError;
 use crate::problem::Problem;
-use crate::request::{Call, Report};
+use crate::request::{Call, HandlerResult, Report};
 
 /// The length of a UUID with hyphens.
 const UUID_LENGTH: usize = 36;

@@ -8,8 +8,7 @@ use escapement_service::insight::reports::{Report, ReportQuery};
 use escapement_task_files::tasks::REPORT_PERIODS;
 
 use crate::openapi::parameters::ReadConsistency;
-use crate::problem::Problem;
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 
 #[derive(Clone, Copy)]
 enum Format {
@@ -44,7 +43,7 @@ fn objective(text: &str) -> Result<u32, String> {
         (status = 400, description = "Invalid parameter"),
     )
 )]
-pub(crate) async fn report(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn report(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let period = parameters.read("period", |text| {

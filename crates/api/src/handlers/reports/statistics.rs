@@ -9,7 +9,7 @@ use escapement_service::insight::reports::statistics::{EXECUTIONS_MAX, Statistic
 
 use crate::openapi::parameters::ReadConsistency;
 use crate::problem::Problem;
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 
 /// The default time range.
 const RANGE_DEFAULT: Span = Span::hours(24);
@@ -38,7 +38,7 @@ const STEPS_MAX: u64 = 10_000;
         (status = 400, description = "Invalid parameter, or the step is too fine for so many executions"),
     )
 )]
-pub(crate) async fn statistics(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn statistics(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let limit = parameters.limit();

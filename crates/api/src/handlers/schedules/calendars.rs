@@ -12,9 +12,7 @@ use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::put_response;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 fn response(call: &Call, caller: &Caller, view: &CalendarView) -> Calendar {
     let state = call.service.schedule_service().calendar_state(caller, view);

@@ -10,8 +10,7 @@ use escapement_responses::schedules::forecast::LoadForecast;
 use escapement_service::tasks::schedules::forecast::ForecastQuery;
 
 use crate::openapi::parameters::ReadConsistency;
-use crate::problem::Problem;
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 
 /// The default forecast horizon.
 const HORIZON_DEFAULT: Span = Span::hours(24);
@@ -43,7 +42,7 @@ const STEPS_MAX: u64 = HORIZON_MAX.0 / STEP_DEFAULT.0;
         (status = 403, description = "The caller's role does not allow this"),
     )
 )]
-pub(crate) async fn forecast(call: Call) -> Result<HttpResponse, Problem> {
+pub(crate) async fn forecast(call: Call) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let caller = call.reader(&mut parameters);
     let within = |min: Span, max: Span| {

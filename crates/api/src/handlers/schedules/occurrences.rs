@@ -9,9 +9,7 @@ use escapement_service::tasks::schedules::occurrence_input::{
 
 use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, TaskInPath};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Skips, moves or restores one upcoming occurrence without changing the definition.
 #[utoipa::path(

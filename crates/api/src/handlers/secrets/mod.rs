@@ -9,9 +9,7 @@ use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::put_response;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Creates a secret, or changes its value or scope. Reference it as `{{secrets.NAME}}` in the URL, headers
 /// and body of an HTTP call, or in the arguments, variables and standard input of a program.

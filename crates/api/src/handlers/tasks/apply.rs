@@ -7,10 +7,10 @@ use escapement_responses::tasks::apply::TaskChangesResult;
 use escapement_service::tasks::apply::TaskChanges;
 use escapement_service::tasks::batch::TaskChangeError;
 
-use super::{HandlerResult, batch};
+use super::batch;
 use crate::openapi::parameters::IdempotencyKey;
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// Atomically creates or replaces tasks by name and deletes others. Unchanged tasks are left alone. Replacing
 /// or deleting a task requires the permission to change it.

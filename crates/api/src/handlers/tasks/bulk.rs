@@ -12,7 +12,7 @@ use tokio::task::yield_now;
 use super::batch;
 use crate::openapi::parameters::IdempotencyKey;
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// Creates up to 10,000 tasks: independently, or all or none with `atomic=true`.
 #[utoipa::path(
@@ -24,7 +24,7 @@ use crate::request::{Call, Content};
         (status = 422, description = "The request is atomic and some tasks cannot be created"),
     )
 )]
-pub(crate) async fn create(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+pub(crate) async fn create(call: Call, body: Content) -> HandlerResult {
     let mut parameters = call.parameters()?;
     let atomic = parameters.flag("atomic");
     parameters.finish()?;

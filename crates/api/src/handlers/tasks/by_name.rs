@@ -10,11 +10,11 @@ use escapement_service::Caller;
 use escapement_task_files::tasks::{BulkRunRequest, RunRequest, TaskDefinition};
 use serde_json::Value;
 
-use super::{HandlerResult, expected_version, read_response, task_response};
+use super::{expected_version, read_response, task_response};
 use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, WaitForEnd};
 use crate::problem::Problem;
 use crate::put_response;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// The task that the path names, by its id or by its name.
 pub(crate) async fn task_of(call: &Call, caller: &Caller) -> Result<TaskId, Problem> {

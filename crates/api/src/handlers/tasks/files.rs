@@ -7,9 +7,9 @@ use escapement_responses::tasks::uploaded_file::UploadedFile;
 use escapement_service::tasks::uploads::file_too_large;
 use escapement_service::workers::limits::reservations::UploadSize;
 
-use super::{HandlerResult, by_name};
+use super::by_name;
 use crate::openapi::parameters::TaskInPath;
-use crate::request::Call;
+use crate::request::{Call, HandlerResult};
 use crate::streaming::{StreamedBody, content_length};
 
 /// Stores a file for a parameter of `type: file`.

@@ -38,7 +38,7 @@ use crate::handlers::executions::{await_end, read_wait};
 use crate::openapi::parameters::WaitForEnd;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency, TaskInPath};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// The default number of fires that `next` returns.
 const COUNT_DEFAULT: u64 = 5;
@@ -46,8 +46,6 @@ const COUNT_DEFAULT: u64 = 5;
 const COUNT_MAX: u64 = 1_000;
 /// The initial buffer size; most tasks fit into it as JSON.
 const TASK_BYTES: usize = 1_536;
-
-pub(crate) type HandlerResult = Result<HttpResponse, Problem>;
 
 fn with_hold(call: &Call, task: TaskView) -> Task {
     Task { hold: call.service.task_service().hold(&task).map(TaskHold::from), ..task.into() }

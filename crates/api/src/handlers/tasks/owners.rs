@@ -6,11 +6,11 @@ use escapement_responses::access::OwnedTask;
 use escapement_responses::tasks::task::Task;
 use escapement_service::admin::access::input::{WantedOwner, wanted_owner};
 
-use super::{HandlerResult, task_response};
+use super::task_response;
 use crate::cursor::Listing;
 use crate::openapi::parameters::{Paging, ReadConsistency, TaskInPath};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// Lists the tasks of an owner. These are the tasks that stop when the owner is disabled.
 #[utoipa::path(

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use crate::openapi::parameters::{IdempotencyKey, TaskInPath};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 request_body! {
     /// The date for which a task runs again.
@@ -56,7 +56,7 @@ fn tasks(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<Vec<TaskId>
         (status = 422, description = "Validation failed"),
     )
 )]
-pub(crate) async fn rerun(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+pub(crate) async fn rerun(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;

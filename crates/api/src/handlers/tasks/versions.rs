@@ -10,11 +10,11 @@ use escapement_service::tasks::Occasion;
 use escapement_service::tasks::versions::DefinitionVersion;
 use escapement_task_files::tasks::definition_json;
 
-use super::{HandlerResult, expected_version, task_response};
+use super::{expected_version, task_response};
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency, TaskInPath};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// The maximum number of versions in a page, because each has a whole definition.
 const PAGE_MAX: usize = 100;

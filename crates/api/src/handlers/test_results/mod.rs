@@ -10,10 +10,7 @@ use escapement_service::runs::test_results::{CaseGroup, CaseStatus, EXECUTIONS_D
 
 use crate::cursor::Listing;
 use crate::openapi::parameters::{ExecutionInPath, Paging, ReadConsistency, TaskInPath};
-use crate::problem::Problem;
-use crate::request::{Call, Parameters};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, HandlerResult, Parameters};
 
 /// Lists the test cases of an execution, merged across its attempts. For a workflow run, these are the cases
 /// of all steps and matrix items.

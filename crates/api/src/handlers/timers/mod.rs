@@ -12,9 +12,7 @@ use crate::cursor::Listing;
 use crate::handlers::tasks::by_name::task_of;
 use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, TaskInPath};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 fn position_of(timer: TimerId) -> Vec<u8> {
     [timer.at.0.to_be_bytes(), timer.sequence.to_be_bytes()].concat()

@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 use crate::handlers::executions::job_response;
 use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey};
 use crate::problem::Problem;
-use crate::request::Report;
+use crate::request::{HandlerResult, Report};
 use crate::router::BODY_BYTES_MAX;
 use crate::streaming::{StreamedBody, StreamedForm, form_boundary};
 
@@ -86,7 +86,7 @@ pub(crate) async fn lease_token_in(headers: &HeaderMap, start: Bytes) -> Option<
         (status = 422, description = "Validation failed"),
     )
 )]
-pub(crate) async fn complete(report: Report, payload: web::Payload) -> Result<HttpResponse, Problem> {
+pub(crate) async fn complete(report: Report, payload: web::Payload) -> HandlerResult {
     let mut form = match form(report.call.headers(), payload.into_inner()) {
         Ok(form) => form,
         Err(_) if report.is_anonymous => return Err(TokenError::Missing.into()),
@@ -97,7 +97,7 @@ pub(crate) async fn complete(report: Report, payload: web::Payload) -> Result<Ht
     response.or_else(|problem| received.and(Err(problem)))
 }
 
-async fn complete_from(report: &Report, form: &mut StreamedForm) -> Result<HttpResponse, Problem> {
+async fn complete_from(report: &Report, form: &mut StreamedForm) -> HandlerResult {
     let (call, workers) = (&report.call, report.call.service.worker_service());
     let text = completion_in(form).await;
     let target = text.as_ref().ok().and_then(|text| input::lease_token(json::parse(text).ok()?));

@@ -21,9 +21,7 @@ use escapement_service::workers::output::OutputReport;
 use crate::handlers::executions::{job_response, leased_execution, wait_left};
 use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey};
 use crate::problem::Problem;
-use crate::request::{Call, Content, Report};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult, Report};
 
 /// Leases executions from a queue to a worker. With `wait`, the request blocks until one is available.
 #[utoipa::path(

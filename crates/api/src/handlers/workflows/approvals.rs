@@ -10,9 +10,7 @@ use escapement_service::runs::workflows::approval_input::{WantedDecision, decisi
 use crate::cursor::Listing;
 use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Lists the approvals that wait for a decision, oldest first.
 #[utoipa::path(

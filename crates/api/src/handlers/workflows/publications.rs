@@ -6,7 +6,7 @@ use escapement_service::runs::workflows::publication_input;
 use escapement_service::runs::workflows::publication_input::Publication;
 
 use crate::problem::Problem;
-use crate::request::{Call, Content};
+use crate::request::{Call, Content, HandlerResult};
 
 /// Publishes an event, which triggers the tasks that listen for it. The event is in the log before the
 /// response is sent. If very many tasks listen, some are matched after that.
@@ -20,7 +20,7 @@ use crate::request::{Call, Content};
         (status = 422, description = "Validation failed, or too many of the tenant's events have unfinished executions"),
     )
 )]
-pub(crate) async fn publish(call: Call, body: Content) -> Result<HttpResponse, Problem> {
+pub(crate) async fn publish(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     let node = call.required_content(&body)?;
     let caller = call.writer(Some(node))?;

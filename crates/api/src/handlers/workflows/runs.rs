@@ -20,9 +20,7 @@ use crate::cursor::Listing;
 use crate::handlers::executions::read_retry;
 use crate::openapi::parameters::{Paging, ReadConsistency};
 use crate::problem::Problem;
-use crate::request::{Call, Content};
-
-type HandlerResult = Result<HttpResponse, Problem>;
+use crate::request::{Call, Content, HandlerResult};
 
 /// Returns a run of a workflow or chain with its steps.
 #[utoipa::path(
