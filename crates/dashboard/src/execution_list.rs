@@ -18,8 +18,7 @@ use escapement_service::runs::workflows::step_summary::StepSummary;
 use self::filters::{Filters, Resolved, StatusChoice, status_choices};
 use super::formatting::{DisplayTime, StatusIcon, format_duration, grouped_count};
 use super::frame::{Frame, Page, PageError, Visitor};
-use super::paging::{cut_text, excerpt};
-use super::tasks::{WAITING, shortened};
+use super::paging::{cut_text, excerpt, shortened};
 
 /// Executions per page.
 const ROWS: usize = 50;
@@ -81,7 +80,7 @@ fn is_blocked(visitor: &Visitor, row: &ExecutionRow) -> bool {
 }
 
 pub(crate) fn status_icon(visitor: &Visitor, row: &ExecutionRow) -> StatusIcon {
-    if is_blocked(visitor, row) { WAITING } else { StatusIcon::of(row.status) }
+    if is_blocked(visitor, row) { StatusIcon::WAITING } else { StatusIcon::of(row.status) }
 }
 
 pub(crate) fn trigger_name(row: &ExecutionRow) -> &'static str {

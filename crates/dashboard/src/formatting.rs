@@ -102,6 +102,7 @@ pub(crate) struct StatusIcon {
 
 impl StatusIcon {
     pub(crate) const PAUSED: Self = Self { shape: "pause", tone: "", label: "Paused" };
+    pub(crate) const WAITING: Self = Self { shape: "hold", tone: "hold", label: "Waiting" };
     pub(crate) const SOON: Self = Self { shape: "soon", tone: "", label: "Upcoming" };
 
     pub(crate) fn of(status: Status) -> Self {

@@ -14,6 +14,7 @@ use escapement_service::workers::agents::{AgentAttemptView, AgentProblem, AgentV
 use super::execution_list::task_name;
 use super::formatting::{DisplayTime, StatusIcon, counted, size};
 use super::frame::{Frame, Page, Visitor, encoded, see_other};
+use super::host_state::{condition, last_contact};
 use super::paging::{first_row, fitted};
 
 /// Running attempts of one host that are linked.
@@ -58,28 +59,6 @@ struct HostRow {
     attempts: Vec<(String, String, bool)>,
     /// The address and the label of the button that drains or undrains it.
     action: Option<(String, &'static str)>,
-}
-
-pub(crate) fn condition(view: &AgentView) -> &'static str {
-    if view.agent.is_revoked {
-        "revoked"
-    } else if view.is_drained {
-        "drained"
-    } else if view.agent.is_online && view.agent.report.slots == 0 {
-        "stopped"
-    } else if view.agent.is_online {
-        "online"
-    } else {
-        "offline"
-    }
-}
-
-/// Heartbeats are not recorded, only the decision that they have stopped.
-pub(crate) fn last_contact(visitor: &Visitor, view: &AgentView) -> String {
-    match view.agent.is_online {
-        true => "within the last minute".into(),
-        false => format!("before {}", visitor.zone.day(view.agent.changed_at).text),
-    }
 }
 
 fn pairs(labels: &Labels) -> impl Iterator<Item = String> {

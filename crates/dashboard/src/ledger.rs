@@ -25,8 +25,7 @@ use self::grid::{COLUMNS_MAX, GridRow, LedgerGrid, icon, today};
 use crate::formatting::{DisplayTime, StatusIcon, grouped, grouped_count};
 use crate::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use crate::notice::Notice;
-use crate::paging::{ROWS_MAX, excerpt, first_row, fitted};
-use crate::tasks::shortened;
+use crate::paging::{ROWS_MAX, excerpt, first_row, fitted, shortened};
 
 /// The days of the default range, which ends today.
 pub(crate) const DEFAULT_DAYS: i32 = 31;

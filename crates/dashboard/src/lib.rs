@@ -22,6 +22,7 @@ mod formatting;
 mod forms;
 mod frame;
 mod hooks;
+mod host_state;
 mod hosts;
 mod incidents;
 mod ledger;
@@ -59,6 +60,8 @@ mod week;
 mod why;
 mod workflow_run;
 mod zone;
+
+use std::ops::ControlFlow;
 
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE};
@@ -103,7 +106,7 @@ pub struct Dashboard {
 
 impl Pages for Dashboard {
     fn home(&self, request: HttpRequest, shared: web::Data<Shared>) -> LocalBoxFuture<'static, HttpResponse> {
-        Box::pin(session::home(request, shared))
+        Box::pin(home(request, shared))
     }
 
     fn submit<'a>(
@@ -125,6 +128,14 @@ impl Pages for Dashboard {
 
     fn sign_in_refusal(&self, shared: &Shared, problem: Problem) -> actix_web::Error {
         session::sign_in_refusal(shared, problem)
+    }
+}
+
+/// The overview for a signed-in user, otherwise the sign-in form.
+async fn home(request: HttpRequest, shared: web::Data<Shared>) -> HttpResponse {
+    match session::admit_to_home(&request, &shared).await {
+        ControlFlow::Continue(visitor) => now::show(visitor).await.unwrap_or_else(HttpResponse::from_error),
+        ControlFlow::Break(response) => response,
     }
 }
 

@@ -22,13 +22,12 @@ use escapement_service::{Consistency, ServiceError};
 
 use self::problems::ProblemRow;
 use super::execution_list::{WAITING_STATUSES, task_name};
-use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
+use super::formatting::{DisplayTime, StatusIcon, counted, format_duration, grouped};
 use super::frame::{Frame, Page, PageError, Visitor};
 use super::ledger::grid::{LedgerGrid, icon};
 use super::ledger::reason;
 use super::paging::{excerpt, first_row, shrunk};
 use super::strip::{ChartRange, RANGES, Strip};
-use super::tasks::{WAITING, grouped};
 
 /// Number of executions used to estimate a task's typical duration.
 const DURATION_SAMPLES: usize = 20;
@@ -276,7 +275,11 @@ async fn open_execution(visitor: &Visitor, row: &Row, now: Timestamp) -> Result<
         return Ok(OpenExecutionRow {
             id: row.id.to_string(),
             name: task_name(visitor, row.task),
-            icon: if row.status == Status::Retrying { StatusIcon::of(row.status) } else { WAITING },
+            icon: if row.status == Status::Retrying {
+                StatusIcon::of(row.status)
+            } else {
+                StatusIcon::WAITING
+            },
             since: format_duration(now.since(row.fired_at.unwrap_or(row.scheduled_at))),
             detail: visitor.zone.localize(&reason),
             bar: None,

@@ -143,3 +143,11 @@ impl Pager {
         format!("{list}{}{}={page}", if list.contains('?') { '&' } else { '?' }, self.parameter)
     }
 }
+
+/// Truncates user-supplied text, which bounds the size of a list.
+pub(crate) fn shortened(text: &str) -> String {
+    const CHARACTERS_MAX: usize = 140;
+    text.char_indices()
+        .nth(CHARACTERS_MAX)
+        .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}

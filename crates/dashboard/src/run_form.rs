@@ -22,7 +22,7 @@ use serde_json::Value;
 use super::formatting::counted;
 use super::forms::{ChosenFile, FormWithFiles, ReceivedForm};
 use super::frame::{Frame, Page, Visitor, see_other};
-use super::hosts::condition;
+use super::host_state::condition;
 
 /// Keeps the names of inputs apart from the page's own ids.
 const INPUT_PREFIX: &str = "parameter.";

@@ -1,5 +1,7 @@
 //! Dashboard sessions: a sealed token in an `HttpOnly`, `SameSite=Strict` cookie.
 
+use std::ops::ControlFlow::{self, Break, Continue};
+
 use actix_web::error::InternalError;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{HeaderValue, SET_COOKIE};
@@ -15,7 +17,6 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use super::frame::{Page, Visitor, see_other, show, show_problem};
-use super::now;
 use super::refusals::requested_page;
 
 /// Bytes of an address to which the user is led back. It travels in headers and cookies.
@@ -118,19 +119,24 @@ pub(crate) fn sign_in_refusal(shared: &Shared, problem: Problem) -> actix_web::E
     InternalError::from_response(problem, page).into()
 }
 
-/// The home page: the overview for a signed-in user, otherwise the sign-in form.
-pub(crate) async fn home(request: HttpRequest, shared: Data<Shared>) -> HttpResponse {
-    let query = SignInQuery::of(&request);
+/// The visitor of the home page. Without one, or if signing in leads elsewhere, it breaks with the response.
+pub(crate) async fn admit_to_home(
+    request: &HttpRequest,
+    shared: &Shared,
+) -> ControlFlow<HttpResponse, Visitor> {
+    let query = SignInQuery::of(request);
     if let Some(code) = &query.once
         && let Some(token) = shared.admission.take_link_token(code)
-        && let Ok(session) = shared.admission.admit_session(&token, SignIn::Link, &request)
+        && let Ok(session) = shared.admission.admit_session(&token, SignIn::Link, request)
     {
-        return with_token(&shared, &request, &session, "/");
+        return Break(with_token(shared, request, &session, "/"));
     }
-    match Visitor::extract(&request).await {
-        Ok(_) if query.next.is_some() || query.again.is_some() => see_other(query.next().unwrap_or("/")),
-        Ok(visitor) => now::show(visitor).await.unwrap_or_else(HttpResponse::from_error),
-        Err(_) => first_sign_in_page(&shared, &request, &query),
+    match Visitor::extract(request).await {
+        Ok(_) if query.next.is_some() || query.again.is_some() => {
+            Break(see_other(query.next().unwrap_or("/")))
+        }
+        Ok(visitor) => Continue(visitor),
+        Err(_) => Break(first_sign_in_page(shared, request, &query)),
     }
 }
 

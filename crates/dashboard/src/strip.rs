@@ -5,9 +5,8 @@ use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_service::context::read_models::{ExecutionQuery, QUARTER};
 
-use super::formatting::counted;
+use super::formatting::{counted, grouped};
 use super::frame::{PageError, Visitor};
-use super::tasks::grouped;
 use super::zone::Zone;
 
 const HOUR: ChartRange = ChartRange {

@@ -9,6 +9,7 @@ use super::chain::{Chain, ChainStep};
 use super::execution_list::task_name;
 use super::formatting::StatusIcon;
 use super::frame::Visitor;
+use super::paging::shortened;
 
 /// The definition lists the others.
 const STEPS_MAX: usize = 40;
@@ -72,5 +73,5 @@ fn summary(visitor: &Visitor, planned: &PlannedStep) -> String {
         StepWork::Action(_) if step.options.is_join && step.needs.len() > 1 => "if none failed".into(),
         StepWork::Action(_) => String::new(),
     };
-    super::tasks::shortened(&text)
+    shortened(&text)
 }

@@ -3,6 +3,7 @@
 pub(crate) mod list;
 mod list_query;
 mod marks;
+mod monitor_section;
 mod result_charts;
 mod run_grid;
 pub(crate) mod selection;
@@ -36,6 +37,7 @@ use escapement_task_files::tasks::{defaults, lift_finally, minimal_fields, minim
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::monitor_section::MonitorSection;
 use self::result_charts::ResultChart;
 use self::run_grid::RunGrid;
 use super::chain::Chain;
@@ -44,8 +46,7 @@ use super::formatting::{DisplayTime, StatusIcon, counted, format_duration};
 use super::frame::{Frame, Page, PageError, Visitor, encoded, see_other};
 use super::ledger::grid::{LedgerGrid, days_of, icon};
 use super::ledger::{DEFAULT_DAYS, reason};
-use super::monitor::MonitorSection;
-use super::paging::{count_within, cut_text, excerpt, html_bytes, shrunk};
+use super::paging::{count_within, cut_text, excerpt, html_bytes, shortened, shrunk};
 use super::task_history::{VersionSummary, latest_versions};
 use super::zone::Zone;
 
@@ -136,32 +137,15 @@ struct ExecutionListRow {
 }
 
 const FAILING: StatusIcon = StatusIcon { shape: "no", tone: "no", label: "Failing" };
-pub(crate) const WAITING: StatusIcon = StatusIcon { shape: "hold", tone: "hold", label: "Waiting" };
 
 /// The status icon of a task; none while it is healthy and idle.
 fn icon_of(task: &TaskView, condition: TaskCondition) -> Option<StatusIcon> {
     match condition {
         TaskCondition { is_failing: true, .. } => Some(FAILING),
         TaskCondition { is_running: true, .. } => Some(StatusIcon::of(Status::Running)),
-        TaskCondition { is_waiting: true, .. } => Some(WAITING),
+        TaskCondition { is_waiting: true, .. } => Some(StatusIcon::WAITING),
         _ => (task.state == TaskState::Paused).then_some(StatusIcon::PAUSED),
     }
-}
-
-/// Formats a count with thousands separators.
-pub(crate) fn grouped(count: usize) -> String {
-    match count {
-        0..1_000 => count.to_string(),
-        _ => format!("{},{:03}", grouped(count / 1_000), count % 1_000),
-    }
-}
-
-/// Truncates user-supplied text, which bounds the size of a list.
-pub(crate) fn shortened(text: &str) -> String {
-    const CHARACTERS_MAX: usize = 140;
-    text.char_indices()
-        .nth(CHARACTERS_MAX)
-        .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
 
 /// A scheduled monitor is not started manually: it would expect a ping that its job does not send.

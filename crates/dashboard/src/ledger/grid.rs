@@ -11,7 +11,7 @@ use escapement_service::{Caller, Consistency, ServiceError};
 
 use crate::formatting::{StatusIcon, grouped};
 use crate::frame::{PageError, Visitor};
-use crate::tasks::shortened;
+use crate::paging::shortened;
 
 /// The columns of a grid. A longer range shows its last days.
 pub(super) const COLUMNS_MAX: i32 = 45;

@@ -16,7 +16,6 @@ use crate::ledger::grid::icon;
 use crate::output::Line;
 use crate::paging::excerpt;
 use crate::runs::log::last_lines;
-use crate::tasks::WAITING;
 
 /// The last lines of each failure.
 const LINES: usize = 3;
@@ -42,7 +41,7 @@ fn icon_of(kind: ProblemKind) -> StatusIcon {
     let (shape, tone, label) = match kind {
         ProblemKind::Failed => return icon(Verdict::Failed),
         ProblemKind::Missing => return icon(Verdict::Missing),
-        ProblemKind::Waiting => return WAITING,
+        ProblemKind::Waiting => return StatusIcon::WAITING,
         ProblemKind::Host | ProblemKind::Shard => ("no", "no", "Unavailable"),
         ProblemKind::Unreachable => ("no", "no", "Out of contact"),
         ProblemKind::Memory => ("late", "hold", "High memory"),

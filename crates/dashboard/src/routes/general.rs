@@ -7,8 +7,8 @@ use escapement_security::Permission::{Audit, AuditAllTenants, ManageCluster, Rea
 #[cfg(feature = "oidc")]
 use crate::provider_sign_in;
 use crate::{
-    acknowledge, api_viewer, asset, audit, cluster, live, report, session, task_history, time_line, week,
-    zone,
+    acknowledge, api_viewer, asset, audit, cluster, home, live, report, session, task_history, time_line,
+    week, zone,
 };
 
 const AUDIT: Access = Access::Session(Requirement::Either(Audit, AuditAllTenants));
@@ -16,7 +16,7 @@ const CLUSTER: Access = Access::Session(Requirement::Either(Read, ManageCluster)
 
 pub(super) static PAGES: &[Entry] = &[
     page!(GET "/assets/{name}", asset, Access::PublicPage),
-    page!(GET "/sign-in", session::home, Access::OptionalSession),
+    page!(GET "/sign-in", home, Access::OptionalSession),
     page!(POST "/sign-in", session::sign_in, Access::PublicPage),
     #[cfg(feature = "oidc")]
     page!(GET "/sign-in/provider", provider_sign_in::begin, Access::PublicPage),

@@ -16,10 +16,11 @@ use escapement_service::{Consistency, ServiceError};
 
 use super::list_query::{ListQuery, ORDERS, Show};
 use super::marks::{MARKED, Marks};
-use super::{FAILING, WAITING, grouped, icon_of, late_runs, runs, selection, shortened};
+use super::{FAILING, icon_of, late_runs, runs, selection};
 use crate::csv::{optional_cell, pages};
-use crate::formatting::{DisplayTime, StatusIcon};
+use crate::formatting::{DisplayTime, StatusIcon, grouped};
 use crate::frame::{Frame, Page, PageError, Visitor};
+use crate::paging::shortened;
 
 /// Tasks per page.
 pub(super) const ROWS: usize = 50;
@@ -275,7 +276,7 @@ fn filters(query: &ListQuery, survey: &TaskSurvey) -> Vec<Chip> {
         chip("All", None, None, None),
         chip("Failing", Some(FAILING), Some(Show::Failing), None),
         chip("Running", Some(StatusIcon::of(Status::Running)), Some(Show::Running), None),
-        chip("Waiting", Some(WAITING), Some(Show::Waiting), None),
+        chip("Waiting", Some(StatusIcon::WAITING), Some(Show::Waiting), None),
         chip("Paused", Some(StatusIcon::PAUSED), None, Some(TaskState::Paused)),
         chip("Active", None, None, Some(TaskState::Active)),
         chip("Finished", None, None, Some(TaskState::Finished)),

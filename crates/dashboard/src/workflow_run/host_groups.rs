@@ -14,7 +14,7 @@ use super::Run;
 use super::steps::{explain, items_address};
 use crate::formatting::{StatusIcon, counted_status};
 use crate::frame::PageError;
-use crate::hosts::{condition, last_contact};
+use crate::host_state::{condition, last_contact};
 use crate::output::pieces;
 use crate::paging::excerpt;
 
