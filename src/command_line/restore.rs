@@ -172,7 +172,7 @@ impl RestoreCommand {
         config: &Config,
         node: &NodeConfig,
         peers: &PeerTenants,
-    ) -> Result<(Restored, Rewound), Failure> {
+    ) -> Result<(Restored, RewoundState), Failure> {
         let keys = self.keys(config, node)?;
         let foundation = foundation.encrypted_with(DataKeys::of_log(keys.as_ref()));
         let options = StorageOptions { keys: keys.clone(), ..StorageOptions::default() };
@@ -196,7 +196,7 @@ impl RestoreCommand {
         }
         let files = Arc::new(DiskFiles::below(&node.data).encrypted_with(keys));
         let target = RestoreTarget { foundation, storage, files, address: &address };
-        let mut rewound = Rewound::default();
+        let mut rewound = RewoundState::default();
         let inspect = |state: &ClusterState| {
             if state.agents().iter().len() > 0 {
                 note(
@@ -206,7 +206,7 @@ impl RestoreCommand {
             }
             let suspends_keys = Capability::KeySuspensions.is_in(config.storage.format)
                 || state.supports(Capability::KeySuspensions);
-            rewound = Rewound {
+            rewound = RewoundState {
                 credentials: credentials_of(state),
                 watermarks: watermarks_of(state),
                 suspends_keys,
@@ -224,7 +224,7 @@ impl RestoreCommand {
     fn print_summary(
         &self,
         restored: &Restored,
-        Rewound { credentials, watermarks, suspends_keys }: &Rewound,
+        RewoundState { credentials, watermarks, suspends_keys }: &RewoundState,
         node: &NodeConfig,
         screen: &mut Screen<'_>,
     ) -> Result<(), Failure> {
@@ -269,7 +269,7 @@ impl RestoreCommand {
 
 /// What the old cluster may have changed since the backup, in ways that matter outside of it.
 #[derive(Default)]
-struct Rewound {
+struct RewoundState {
     credentials: Vec<Credential>,
     watermarks: Vec<Watermark>,
     /// False if the cluster is held at a format that cannot suspend API keys.

@@ -26,7 +26,7 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use self::changes::{Changes, Loaded};
+use self::changes::{ConfigChanges, LoadedConfig};
 use self::components::Components;
 use super::certificates::Certificates;
 use super::environment::{find_warnings, warnings};
@@ -54,7 +54,7 @@ pub(super) struct Reloader {
 }
 
 struct State {
-    loaded: Loaded,
+    loaded: LoadedConfig,
     needs_restart: Vec<String>,
     /// Whether programs may have been started as other users. It stays set, since they may outlive a reload
     /// that removes their users.
@@ -73,7 +73,7 @@ impl Reloader {
         data_keys: Option<DataKeys>,
     ) -> Arc<Self> {
         let state = State {
-            loaded: Loaded::new(config.clone()),
+            loaded: LoadedConfig::new(config.clone()),
             needs_restart: Vec::new(),
             has_users: has_users(config),
         };
@@ -142,8 +142,8 @@ impl Reloader {
 
     /// Applies the file, and returns the keys that took effect.
     fn apply_file(&self, state: &mut State, components: &Components) -> Result<Vec<String>, String> {
-        let found = Loaded::new(Config::load(&self.path).map_err(|error| error.to_string())?);
-        let mut changes = Changes::between(&state.loaded, &found, components.server.has_cors());
+        let found = LoadedConfig::new(Config::load(&self.path).map_err(|error| error.to_string())?);
+        let mut changes = ConfigChanges::between(&state.loaded, &found, components.server.has_cors());
         if has_users(&changes.next.config) {
             // The executor checks that each user can reach the working directories.
             modes::set_traversable(&self.node_config.data, true);

@@ -271,8 +271,8 @@ async fn serve(
     let mail = config.load_mail_server()?;
     let (disk, artifacts) = open_disk(&config, &node_config, data_keys.clone(), &vault, &metrics)?;
     let disk_space = disk.disk_space.clone();
-    let prelude =
-        demo.as_ref().and_then(|_| Demo::prelude(&config, &node_config.data, disk.artifacts.clone()));
+    let simulated_past =
+        demo.as_ref().and_then(|_| Demo::simulated_past(&config, &node_config.data, disk.artifacts.clone()));
     let (storage, files) = open_stores(&config, &node_config, data_keys)?;
     log_runtime.spawn(allocator::keep_blocks_while_busy(machine.clone()));
     let credentials = Credentials { keys: &keys, vault, mail, is_temporary: false };
@@ -297,7 +297,7 @@ async fn serve(
             reloader.clone(),
         ),
     };
-    let started = Node::start_after(prelude, dependencies, config.execution.lease).await;
+    let started = Node::start_after(simulated_past, dependencies, config.execution.lease).await;
     let node =
         started.map_err(|error| damaged(&storage, &node_config.data).unwrap_or_else(|| error.into()))?;
     let repairer =

@@ -31,7 +31,7 @@ use super::path_parameters::{execution_in, parsed_in, task_in, text_in};
 use super::problem::Problem;
 use crate::middleware::entry::Shared;
 use crate::middleware::revocation::Credential;
-use crate::shards::proxy::Journey;
+use crate::shards::proxy::RoutingHistory;
 
 /// What a handler returns.
 pub type HandlerResult = Result<actix_web::HttpResponse, Problem>;
@@ -142,7 +142,7 @@ impl Call {
 
     /// How long the request has waited on another shard, or for a move.
     pub fn waited(&self) -> Duration {
-        self.request.extensions().get::<Journey>().map_or(Duration::ZERO, |journey| journey.waited)
+        self.request.extensions().get::<RoutingHistory>().map_or(Duration::ZERO, |journey| journey.waited)
     }
 
     /// The caller of a read.
@@ -157,7 +157,8 @@ impl Call {
 
     /// The caller of a write, with the idempotency key if there is one.
     pub fn writer(&self, content: Option<Node<'_>>) -> Result<Caller, Problem> {
-        let added = self.request.extensions().get::<Journey>().and_then(|it| it.idempotency_key.clone());
+        let added =
+            self.request.extensions().get::<RoutingHistory>().and_then(|it| it.idempotency_key.clone());
         let idempotency = self.idempotency_key()?.or(added.as_deref()).map(|key| {
             let canonical = content.map_or_else(String::new, Node::canonical);
             let parts = [

@@ -161,13 +161,13 @@ struct RunHistory {
     /// The approval's position in the workflow.
     position: Option<u16>,
     /// The run, its steps, the executions that they called, and so on.
-    executions: BTreeMap<ExecutionId, Tracked>,
+    executions: BTreeMap<ExecutionId, TrackedStep>,
     /// The number of artifacts that were read.
     files: usize,
 }
 
 #[derive(Default)]
-struct Tracked {
+struct TrackedStep {
     path: StepPath,
     /// Those of its last attempt.
     artifacts: Vec<Artifact>,
@@ -210,7 +210,7 @@ impl RunHistory {
 
                 let callee = binding.as_ref().and_then(|binding| binding.callee.as_deref().copied());
                 let path = StepPath::of(*occurrence, binding.as_deref());
-                self.executions.insert(*execution, Tracked { path, callee, ..Tracked::default() });
+                self.executions.insert(*execution, TrackedStep { path, callee, ..TrackedStep::default() });
                 if let Some(callee) = callee
                     && self.executions.len() + self.files < TRACKED_ENTRIES_MAX
                 {
@@ -279,7 +279,7 @@ impl RunHistory {
     }
 }
 
-impl Tracked {
+impl TrackedStep {
     /// Forgets the steps and items that a retry of the run repeats.
     fn keep(&mut self, kept: &[KeptStep]) {
         let before = std::mem::take(&mut self.counting);

@@ -13,7 +13,7 @@ use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 use super::confirm::Confirmation;
-use super::execution_list::filters::{Filters, Resolved};
+use super::execution_list::filters::{Filters, ResolvedFilters};
 use super::execution_list::{cause_text, task_name};
 use super::formatting::{DisplayTime, StatusIcon, format_duration, grouped, grouped_count};
 use super::frame::{Frame, Page, PageError, Visitor, see_other};
@@ -117,7 +117,7 @@ impl Selection {
         parameters.finish()?;
 
         // A condition that was ignored would select more executions than the user meant.
-        let Resolved { mut filter, exact, errors, .. } = fields.resolve(visitor).await?;
+        let ResolvedFilters { mut filter, exact, errors, .. } = fields.resolve(visitor).await?;
         if let Some((field, error)) = errors.filled().first() {
             return Err(invalid(field, error));
         }

@@ -15,7 +15,7 @@ use escapement_service::context::read_models::{ExecutionPage, ExecutionQuery, Ex
 use escapement_service::runs::executions::causes::error_of;
 use escapement_service::runs::workflows::step_summary::StepSummary;
 
-use self::filters::{Filters, Resolved, StatusChoice, status_choices};
+use self::filters::{Filters, ResolvedFilters, StatusChoice, status_choices};
 use super::formatting::{DisplayTime, StatusIcon, format_duration, grouped_count};
 use super::frame::{Frame, Page, PageError, Visitor};
 use super::paging::{cut_text, excerpt, shortened};
@@ -180,7 +180,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let mut fields = Filters::read(&mut parameters);
     let before = parameters.id("before");
     parameters.finish()?;
-    let Resolved { filter, exact, errors, candidates } = fields.resolve(&visitor).await?;
+    let ResolvedFilters { filter, exact, errors, candidates } = fields.resolve(&visitor).await?;
     let is_valid = errors.is_empty();
 
     let service = &visitor.call.service;

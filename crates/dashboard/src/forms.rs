@@ -31,7 +31,7 @@ use futures::{StreamExt as _, stream};
 use percent_encoding::percent_decode;
 
 pub(crate) use self::files::{ChosenFile, FormWithFiles, ReceivedForm};
-use self::submissions::Remembered;
+use self::submissions::StoredResponse;
 pub(crate) use self::submissions::Submissions;
 use crate::frame::PageError;
 use crate::refusals;
@@ -93,7 +93,7 @@ pub(crate) async fn submit(
         return Ok(response);
     }
     let (request, response) = response.into_parts();
-    Ok(ServiceResponse::new(request, remembered.insert(Remembered::of(response)).response()))
+    Ok(ServiceResponse::new(request, remembered.insert(StoredResponse::of(response)).response()))
 }
 
 /// Reads the body and hands it back to the request. Returns a hash of each field if the form has a key.

@@ -27,7 +27,7 @@ use super::frame::{Frame, Page, PageError, Visitor};
 use super::ledger::grid::{LedgerGrid, icon};
 use super::ledger::reason;
 use super::paging::{excerpt, first_row, shrunk};
-use super::strip::{ChartRange, RANGES, Strip};
+use super::strip::{ChartRange, ExecutionChart, RANGES};
 
 /// Number of executions used to estimate a task's typical duration.
 const DURATION_SAMPLES: usize = 20;
@@ -44,13 +44,13 @@ const LEDGER_DAYS: i32 = 14;
 
 #[derive(Template)]
 #[template(path = "now.html")]
-struct Now {
+struct Overview {
     frame: Frame,
     headline: String,
     ranges: [ChartRange; 3],
     may_create: bool,
     /// The chart. It sums up the whole tenant, as `facts`, `open` and `next` do, so a user with only grants gets none of them.
-    strip: Option<Strip>,
+    chart: Option<ExecutionChart>,
     is_new: bool,
     facts: Vec<(&'static str, String, &'static str)>,
     /// How many approvals wait, as a sentence; empty if there is none.
@@ -68,7 +68,7 @@ struct Now {
     next: Vec<(String, String, DisplayTime)>,
 }
 
-impl Now {
+impl Overview {
     /// The position of the first problem after this page, if there is one.
     fn next_problem(&self) -> Option<usize> {
         Some(self.skipped_problems + self.problems.len()).filter(|next| *next < self.problem_count)
@@ -138,12 +138,12 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
         problems.push(ProblemRow::of(&visitor, problem).await?);
     }
 
-    let mut page = Now {
+    let mut page = Overview {
         frame: Frame::new("Overview", "Overview", &visitor),
         headline: String::new(),
         ranges: RANGES,
         may_create: visitor.may_create(),
-        strip: None,
+        chart: None,
         is_new: false,
         facts: Vec::new(),
         approvals: super::approvals::summary(&visitor).await?,
@@ -161,13 +161,13 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
         next: Vec::new(),
     };
     if visitor.caller.may(Permission::Read).is_ok() {
-        page.strip = Some(Strip::read(&visitor, chosen, now).await?);
+        page.chart = Some(ExecutionChart::read(&visitor, chosen, now).await?);
         page.facts = facts(&visitor).await?;
         page.open = open_sections(&visitor, now).await?.into();
         page.next = next_fires(&visitor, now).await?;
     }
 
-    let quiet_period = page.strip.as_ref().filter(|it| it.columns.is_empty()).map(|it| it.range.period);
+    let quiet_period = page.chart.as_ref().filter(|it| it.columns.is_empty()).map(|it| it.range.period);
     if quiet_period.is_some() && list.items.is_empty() {
         let first = service.task_service().tasks(&visitor.caller, &TaskFilter::default(), None, 1).await?;
         page.is_new = first.items.is_empty();
@@ -179,7 +179,7 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
     } else {
         headline(list.items.len(), list.is_partial || is_unknown, quiet_period)
     };
-    Ok(visitor.show(&shrunk(page, Now::shrink)))
+    Ok(visitor.show(&shrunk(page, Overview::shrink)))
 }
 
 /// The next fire of each of the first tasks.

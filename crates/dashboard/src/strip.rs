@@ -67,7 +67,7 @@ struct Sample {
 }
 
 /// The chart.
-pub(crate) struct Strip {
+pub(crate) struct ExecutionChart {
     pub(crate) range: ChartRange,
     total: Counts,
     pub(crate) column_width: String,
@@ -160,7 +160,7 @@ async fn quarter_samples(
     Ok(samples)
 }
 
-impl Strip {
+impl ExecutionChart {
     /// Reads the chosen range. The default is the day; the hour if it holds all executions of the day, and the week
     /// if only that has any.
     pub(crate) async fn read(

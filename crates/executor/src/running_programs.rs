@@ -14,10 +14,10 @@ use crate::procfs::{children, cpu_ticks, resident_bytes};
 const TICK_MS: u64 = 10;
 
 /// By process id.
-static WATCHED: Mutex<BTreeMap<u32, Watched>> = Mutex::new(BTreeMap::new());
+static WATCHED: Mutex<BTreeMap<u32, RunningProgram>> = Mutex::new(BTreeMap::new());
 
 #[derive(Clone, Copy)]
-struct Watched {
+struct RunningProgram {
     execution: ExecutionId,
     /// How many generations of our own processes are above the program.
     depth: usize,
@@ -31,14 +31,14 @@ pub struct WatchedProgram(u32);
 
 impl WatchedProgram {
     pub(crate) fn below_guardian(pid: u32, execution: ExecutionId, earlier_cpu_ms: u64) -> Self {
-        WATCHED.lock().insert(pid, Watched { execution, depth: 1, earlier_cpu_ms });
+        WATCHED.lock().insert(pid, RunningProgram { execution, depth: 1, earlier_cpu_ms });
         Self(pid)
     }
 
     /// A supervisor starts a fork server, which starts the guardian.
     #[must_use]
     pub fn below_supervisor(pid: u32, execution: ExecutionId) -> Self {
-        WATCHED.lock().insert(pid, Watched { execution, depth: 3, earlier_cpu_ms: 0 });
+        WATCHED.lock().insert(pid, RunningProgram { execution, depth: 3, earlier_cpu_ms: 0 });
         Self(pid)
     }
 }
@@ -57,7 +57,10 @@ pub fn measure() -> Vec<ProgramSample> {
     watched.into_iter().filter_map(sample).take(PROGRAMS_MAX).collect()
 }
 
-fn measure_below(root: u32, Watched { execution, depth, earlier_cpu_ms }: Watched) -> Option<ProgramSample> {
+fn measure_below(
+    root: u32,
+    RunningProgram { execution, depth, earlier_cpu_ms }: RunningProgram,
+) -> Option<ProgramSample> {
     let next = |parents: &[u32]| Vec::from_iter(parents.iter().flat_map(|pid| children(*pid)));
     let guardians = (1..depth).fold(vec![root], |parents, _| next(&parents));
     let mut generation = next(&guardians);

@@ -33,14 +33,14 @@ impl Demo {
     }
 
     /// Makes the history. There is none if the configuration holds the format back.
-    pub(super) fn prelude(
+    pub(super) fn simulated_past(
         config: &Config,
         data: &Path,
         artifacts: Arc<dyn ArtifactStore>,
     ) -> Option<SimulatedPast> {
         let (rules, work) = (config.execution.programs.clone(), data.join("work"));
         let unstarted = data.join(UNSTARTED_FILE);
-        let prelude: SimulatedPast = Box::new(move |outputs| {
+        let simulated_past: SimulatedPast = Box::new(move |outputs| {
             async move {
                 tracing::info!("making a week of history for the demo");
                 let made = async { history::make(Scripts::new(rules, work, artifacts, outputs)?).await };
@@ -54,7 +54,7 @@ impl Demo {
             }
             .boxed_local()
         });
-        (config.storage.format == codec::VERSION).then_some(prelude)
+        (config.storage.format == codec::VERSION).then_some(simulated_past)
     }
 
     /// Adds the hosts and examples to a node that is ready.

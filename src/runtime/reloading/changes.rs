@@ -46,13 +46,13 @@ const RELOADED: [&str; 30] = [
 
 /// A configuration as it was read.
 #[derive(Clone)]
-pub(super) struct Loaded {
+pub(super) struct LoadedConfig {
     pub(super) config: Config,
     /// Digests of values that the settings hide, by key: passwords, and the contents of files.
     hidden: BTreeMap<&'static str, Hash>,
 }
 
-impl Loaded {
+impl LoadedConfig {
     pub(super) fn new(config: Config) -> Self {
         let email = config.email.as_ref();
         let route = &config.execution.route;
@@ -106,9 +106,9 @@ impl Loaded {
 }
 
 /// The outcome of a comparison.
-pub(super) struct Changes {
+pub(super) struct ConfigChanges {
     /// The configuration that is in effect after the reload.
-    pub(super) next: Loaded,
+    pub(super) next: LoadedConfig,
     pub(super) applied: BTreeSet<String>,
     pub(super) needs_restart: BTreeSet<String>,
 }
@@ -117,9 +117,9 @@ fn is_among(key: &str, patterns: &[&str]) -> bool {
     patterns.iter().any(|pattern| key == *pattern || (pattern.ends_with('.') && key.starts_with(pattern)))
 }
 
-impl Changes {
+impl ConfigChanges {
     /// `has_cors` says whether the server has the CORS middleware, without which its origins cannot be reloaded.
-    pub(super) fn between(current: &Loaded, found: &Loaded, has_cors: bool) -> Self {
+    pub(super) fn between(current: &LoadedConfig, found: &LoadedConfig, has_cors: bool) -> Self {
         let keeps_peer_tls = current.config.tls.peers.is_some() && found.config.tls.peers.is_some();
         let level_is_fixed = escapement_telemetry::is_level_overridden();
         let is_reloaded = |key: &String| match key.as_str() {
@@ -177,15 +177,15 @@ mod tests {
 
     use super::*;
 
-    fn loaded(sections: &str) -> Loaded {
+    fn loaded(sections: &str) -> LoadedConfig {
         let text = format!(
             "[cluster]\nname = \"c\"\n[[node]]\nid = 1\napi = \"127.0.0.1:1\"\npeer = \"127.0.0.1:2\"\ndata = \"d\"\n\
              [security]\njwt_key_file = \"k\"\n{sections}"
         );
-        Loaded::new(Config::parse(Path::new("cluster.toml"), &text, []).expect("valid"))
+        LoadedConfig::new(Config::parse(Path::new("cluster.toml"), &text, []).expect("valid"))
     }
 
-    fn keys(changes: &Changes) -> [String; 2] {
+    fn keys(changes: &ConfigChanges) -> [String; 2] {
         [&changes.applied, &changes.needs_restart]
             .map(|keys| keys.iter().cloned().collect::<Vec<_>>().join(" "))
     }
@@ -198,9 +198,9 @@ mod tests {
                  [storage]\nmaster_key_command = [\"/bin/echo\", \"{password}\"]\n"
             ))
         };
-        let changes = Changes::between(&with("one"), &with("two"), true);
+        let changes = ConfigChanges::between(&with("one"), &with("two"), true);
         assert_eq!(keys(&changes), ["email.server", "storage.master_key_command"]);
-        let again = Changes::between(&changes.next, &with("two"), true);
+        let again = ConfigChanges::between(&changes.next, &with("two"), true);
         assert_eq!(keys(&again), ["", "storage.master_key_command"], "named until the restart");
     }
 }

@@ -13,7 +13,7 @@ use escapement_service::monitoring::notifications::Sender;
 use escapement_telemetry::change_level;
 use tokio::sync::watch;
 
-use super::changes::Changes;
+use super::changes::ConfigChanges;
 use crate::config::{Config, MasterKeySource, NodeConfig};
 use crate::runtime::certificates::Certificates;
 use crate::runtime::environment::offers;
@@ -47,7 +47,7 @@ fn master_key_name(config: &Config) -> &'static str {
 impl Components {
     /// Applies the changes, and adds the keys whose files have changed. `found` is the whole new
     /// configuration.
-    pub(super) fn apply(&self, changes: &mut Changes, found: &Config) -> Result<(), String> {
+    pub(super) fn apply(&self, changes: &mut ConfigChanges, found: &Config) -> Result<(), String> {
         let next = &changes.next.config;
         let execution = &next.execution;
         let runner = self.sender.runner().ok_or("the node is still starting")?;

@@ -39,7 +39,7 @@ use super::client_address;
 use crate::pages::{OnceLink, token_in};
 use crate::problem::Problem;
 use crate::router;
-use crate::shards::proxy::Journey;
+use crate::shards::proxy::RoutingHistory;
 
 /// Invalid tokens allowed per address, as a burst and then per minute. The same limit applies to sign-in
 /// steps.
@@ -147,7 +147,7 @@ impl Admission {
 
     /// The address under which a request is recorded, logged and limited.
     pub fn client_address(&self, request: &HttpRequest) -> IpAddr {
-        if let Some(journey) = request.extensions().get::<Journey>() {
+        if let Some(journey) = request.extensions().get::<RoutingHistory>() {
             return journey.client;
         }
         let headers = request.headers();

@@ -32,7 +32,7 @@ use crate::problem::Problem;
 use crate::request::IDEMPOTENCY_KEY;
 use crate::streaming::{StreamedBody, content_length};
 
-/// The header with a signed [`Journey`].
+/// The header with a signed [`RoutingHistory`].
 const JOURNEY: &str = "escapement-shard";
 /// The time limit for the head of a response, which is longer than any long poll.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -51,7 +51,7 @@ const HOP_BY_HOP: [&str; 9] = [
 
 /// What has happened to a request before its handler runs. It is one of the request's extensions.
 #[derive(Clone, Debug)]
-pub(crate) struct Journey {
+pub(crate) struct RoutingHistory {
     /// The address of the client.
     pub(crate) client: IpAddr,
     /// How often it was forwarded.
@@ -68,7 +68,7 @@ fn context_of(request: &HttpRequest) -> String {
     format!("forwarded {} {}", request.method(), Hash::of(credential))
 }
 
-impl Journey {
+impl RoutingHistory {
     pub(super) fn of(request: &HttpRequest, shared: &Shared, link: &HttpShardLink) -> Result<Self, Problem> {
         let Some(signature) = request.headers().get(JOURNEY) else {
             let client = shared.admission.client_address(request);
@@ -124,15 +124,15 @@ impl OutgoingBody {
 }
 
 /// A request on its way to another shard.
-pub(super) struct Outgoing<'a> {
+pub(super) struct ForwardedRequest<'a> {
     pub(super) shared: &'a Shared,
     pub(super) link: &'a HttpShardLink,
     pub(super) request: &'a HttpRequest,
-    pub(super) journey: &'a Journey,
+    pub(super) journey: &'a RoutingHistory,
     pub(super) body: OutgoingBody,
 }
 
-impl Outgoing<'_> {
+impl ForwardedRequest<'_> {
     pub(super) async fn send(&self, shard: &str) -> Result<HttpResponse, Problem> {
         if self.journey.hops >= HOPS_MAX {
             tracing::warn!(

@@ -27,7 +27,7 @@ use tokio::time::{sleep, timeout};
 
 use super::addressee::{self, is_ping};
 use super::link::HttpShardLink;
-use super::proxy::{Journey, Outgoing, OutgoingBody};
+use super::proxy::{ForwardedRequest, OutgoingBody, RoutingHistory};
 use crate::access::Access;
 use crate::handlers::agent_protocol::SYNC_PATH;
 use crate::handlers::monitors::body::BODY_TIMEOUT as PING_BODY_TIMEOUT;
@@ -53,7 +53,8 @@ pub(crate) async fn serve(
     handler: impl AsyncFn(ServiceRequest) -> Result<ServiceResponse, Error>,
 ) -> ServiceResponse {
     let (request, payload) = request.into_parts();
-    let mut routed = Routed { route, shared, link, request, payload, body: None, may_have_applied: false };
+    let mut routed =
+        RoutedRequest { route, shared, link, request, payload, body: None, may_have_applied: false };
     let mut outcome = routed.serve(handler).await;
     // Any other error would tell the client that nothing was done.
     if routed.may_have_applied && !outcome.as_ref().is_ok_and(is_success) {
@@ -83,7 +84,7 @@ fn is_success(response: &ServiceResponse) -> bool {
     response.status().is_success() || response.status().is_redirection()
 }
 
-struct Routed<'a> {
+struct RoutedRequest<'a> {
     route: &'a Route,
     shared: &'a Shared,
     link: &'a HttpShardLink,
@@ -95,7 +96,7 @@ struct Routed<'a> {
     may_have_applied: bool,
 }
 
-impl Routed<'_> {
+impl RoutedRequest<'_> {
     async fn serve(
         &mut self,
         handler: impl AsyncFn(ServiceRequest) -> Result<ServiceResponse, Error>,
@@ -106,7 +107,7 @@ impl Routed<'_> {
         let handler = async |local| {
             handler(local).await.unwrap_or_else(|error| ServiceResponse::from_err(error, request.clone()))
         };
-        let mut journey = Journey::of(&request, shared, link)?;
+        let mut journey = RoutingHistory::of(&request, shared, link)?;
         request.extensions_mut().insert(journey.clone());
         // An unknown sender gets no more than the usual size.
         let body = if addressee::has_credential_in_body(access, &request) {
@@ -132,7 +133,7 @@ impl Routed<'_> {
             match (location, shards.stay(tenant)) {
                 (Location::At(shard), _) => return self.forward(&shard, &journey).await,
                 (Location::Here | Location::Unknown, Some(stay)) => {
-                    let visit = Visit { tenant: tenant.clone(), stay };
+                    let visit = TenantStay { tenant: tenant.clone(), stay };
                     if let Some(response) = self.serve_here(visit, &mut journey, &handler).await? {
                         return Ok(response);
                     }
@@ -150,22 +151,22 @@ impl Routed<'_> {
         Err(Problem::tenant_moving())
     }
 
-    async fn forward(&mut self, shard: &str, journey: &Journey) -> Result<ServiceResponse, Problem> {
+    async fn forward(&mut self, shard: &str, journey: &RoutingHistory) -> Result<ServiceResponse, Problem> {
         let start = self.body().await?;
         let body = match self.is_streamed() {
             true => OutgoingBody::streamed(&self.request.clone(), self.take_payload()),
             false => OutgoingBody::Whole(start),
         };
         let outgoing =
-            Outgoing { shared: self.shared, link: self.link, request: &self.request, journey, body };
+            ForwardedRequest { shared: self.shared, link: self.link, request: &self.request, journey, body };
         Ok(ServiceResponse::new(self.request.clone(), outgoing.send(shard).await?))
     }
 
     /// Returns `None` if the request has to be repeated.
     async fn serve_here(
         &mut self,
-        visit: Visit,
-        journey: &mut Journey,
+        visit: TenantStay,
+        journey: &mut RoutingHistory,
         handler: &impl AsyncFn(ServiceRequest) -> ServiceResponse,
     ) -> Result<Option<ServiceResponse>, Problem> {
         let service = &self.shared.service;
@@ -270,12 +271,12 @@ impl Routed<'_> {
 
 /// The stay of a tenant during which a handler started.
 #[derive(Clone)]
-struct Visit {
+struct TenantStay {
     tenant: Arc<str>,
     stay: Stay,
 }
 
-impl Visit {
+impl TenantStay {
     fn has_ended(&self, service: &Service) -> bool {
         service.shard_service().stay(&self.tenant) != Some(self.stay)
     }

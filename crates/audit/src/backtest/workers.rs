@@ -34,7 +34,7 @@ enum Action {
 }
 
 #[derive(Debug)]
-struct Open<'a> {
+struct OpenExecution<'a> {
     work: Option<&'a Work>,
     rules: Arc<SchedulingRules>,
     /// Today's timeout, if the proposal changes it.
@@ -56,7 +56,7 @@ pub(super) struct Workers<'a> {
     recording: &'a Recording,
     old_timeouts: &'a BTreeMap<WorkKey, Span>,
     assumed: Span,
-    open: HashMap<ExecutionId, Open<'a>>,
+    open: HashMap<ExecutionId, OpenExecution<'a>>,
     /// How many executions have taken the work that is recorded for one time.
     taken: HashMap<(WorkKey, Timestamp), usize>,
     due: BTreeMap<(Timestamp, u64), (ExecutionId, Action)>,
@@ -160,7 +160,10 @@ impl<'a> Workers<'a> {
         }
         let step = open.binding.as_ref().and_then(|it| it.step.clone());
         let old_timeout = self.old_timeouts.get(&(open.task, step, None)).copied();
-        self.open.insert(open.id, Open { work, old_timeout, rules: open.rules.clone(), started_at: None });
+        self.open.insert(
+            open.id,
+            OpenExecution { work, old_timeout, rules: open.rules.clone(), started_at: None },
+        );
     }
 
     fn started(&mut self, (task, id): (TaskId, ExecutionId), attempt: u32, token: u64, now: Timestamp) {
@@ -342,7 +345,7 @@ impl<'a> Workers<'a> {
     }
 }
 
-impl Open<'_> {
+impl OpenExecution<'_> {
     fn queue(&self) -> Option<&Arc<str>> {
         if let Requirement::Queue(name) = &self.rules.requirement { Some(name) } else { None }
     }

@@ -28,7 +28,7 @@ pub(crate) struct Filters {
 }
 
 /// The meaning of a form.
-pub(crate) struct Resolved {
+pub(crate) struct ResolvedFilters {
     pub(crate) filter: ExecutionFilter,
     /// The fields for links, with the task's id and absolute times.
     pub(crate) exact: Filters,
@@ -86,7 +86,7 @@ impl Filters {
     }
 
     /// Validates the fields, and rewrites them as the form shows them.
-    pub(crate) async fn resolve(&mut self, visitor: &Visitor) -> Result<Resolved, PageError> {
+    pub(crate) async fn resolve(&mut self, visitor: &Visitor) -> Result<ResolvedFilters, PageError> {
         let mut resolved = self.validate(visitor);
         if self.task.is_empty() {
             return Ok(resolved);
@@ -113,7 +113,7 @@ impl Filters {
         Ok(resolved)
     }
 
-    fn validate(&mut self, visitor: &Visitor) -> Resolved {
+    fn validate(&mut self, visitor: &Visitor) -> ResolvedFilters {
         let mut filter = ExecutionFilter::default();
         let mut errors = Self::default();
         let read_time = |text: &mut String, error: &mut String| {
@@ -165,7 +165,7 @@ impl Filters {
         }
 
         let [from, to] = [filter.from, filter.to].map(|at| at.map(|at| at.to_string()).unwrap_or_default());
-        Resolved { filter, exact: Self { from, to, ..self.clone() }, errors, candidates: Vec::new() }
+        ResolvedFilters { filter, exact: Self { from, to, ..self.clone() }, errors, candidates: Vec::new() }
     }
 }
 

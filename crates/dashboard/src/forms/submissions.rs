@@ -18,7 +18,7 @@ use crate::frame::Rendered;
 const SUBMISSIONS_MAX: usize = 4_096;
 
 /// The response to a submission. It is locked while the handler runs.
-type Slot = Arc<tokio::sync::Mutex<Option<Remembered>>>;
+type Slot = Arc<tokio::sync::Mutex<Option<StoredResponse>>>;
 
 /// The recent submissions, oldest first.
 #[derive(Default)]
@@ -49,14 +49,14 @@ impl Submissions {
 }
 
 /// A response that can be sent again.
-pub(super) struct Remembered {
+pub(super) struct StoredResponse {
     status: StatusCode,
     headers: HeaderMap,
     body: Bytes,
     is_page: bool,
 }
 
-impl Remembered {
+impl StoredResponse {
     pub(super) fn of(response: HttpResponse) -> Self {
         let is_page = response.extensions().contains::<Rendered>();
         let (head, body) = response.into_parts();

@@ -128,7 +128,7 @@ struct FormPage {
     frame: Frame,
     kind: SettingPages,
     form: Form,
-    edited: Option<Edited>,
+    edited: Option<EditedSetting>,
     operation: Option<Operation>,
 }
 
@@ -141,7 +141,7 @@ struct Operation {
 }
 
 /// The stored setting behind a form.
-struct Edited {
+struct EditedSetting {
     path: String,
     revision: String,
     /// The URL of a hook.
@@ -158,7 +158,7 @@ impl FormPage {
         let frame = Frame::new(S::KIND.screen, format!("Edit {} {name}", S::KIND.noun), visitor);
         let mut form = Form::new(S::sections(visitor));
         form.load(stored);
-        let edited = Edited {
+        let edited = EditedSetting {
             path: S::KIND.path(name),
             revision: form.revision(&stored["version"]),
             url: stored["url"].as_str().map(str::to_owned),

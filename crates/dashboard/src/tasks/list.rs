@@ -14,8 +14,8 @@ use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder, TaskSurve
 use escapement_service::tasks::view::{TaskState, TaskView};
 use escapement_service::{Consistency, ServiceError};
 
-use super::list_query::{ListQuery, ORDERS, Show};
-use super::marks::{MARKED, Marks};
+use super::list_query::{ConditionFilter, ListQuery, ORDERS};
+use super::marks::{RECENT_EXECUTIONS, RecentExecutions};
 use super::{FAILING, icon_of, late_runs, runs, selection};
 use crate::csv::{optional_cell, pages};
 use crate::formatting::{DisplayTime, StatusIcon, grouped};
@@ -76,7 +76,7 @@ struct TaskRow {
     icon: Option<StatusIcon>,
     schedule: String,
     unserved: Option<String>,
-    marks: Marks,
+    recent: RecentExecutions,
     next: Result<DisplayTime, &'static str>,
     may_operate: bool,
     may_delete: bool,
@@ -204,8 +204,8 @@ fn matching(query: &ListQuery, survey: &TaskSurvey) -> impl Iterator<Item = Task
 fn is_partial(query: &ListQuery, survey: &TaskSurvey) -> bool {
     match query.show {
         None => survey.is_partial,
-        Some(Show::Failing) => survey.omits_failing,
-        Some(Show::Running | Show::Waiting) => survey.omits_open,
+        Some(ConditionFilter::Failing) => survey.omits_failing,
+        Some(ConditionFilter::Running | ConditionFilter::Waiting) => survey.omits_open,
     }
 }
 
@@ -274,9 +274,9 @@ fn filters(query: &ListQuery, survey: &TaskSurvey) -> Vec<Chip> {
     };
     vec![
         chip("All", None, None, None),
-        chip("Failing", Some(FAILING), Some(Show::Failing), None),
-        chip("Running", Some(StatusIcon::of(Status::Running)), Some(Show::Running), None),
-        chip("Waiting", Some(StatusIcon::WAITING), Some(Show::Waiting), None),
+        chip("Failing", Some(FAILING), Some(ConditionFilter::Failing), None),
+        chip("Running", Some(StatusIcon::of(Status::Running)), Some(ConditionFilter::Running), None),
+        chip("Waiting", Some(StatusIcon::WAITING), Some(ConditionFilter::Waiting), None),
         chip("Paused", Some(StatusIcon::PAUSED), None, Some(TaskState::Paused)),
         chip("Active", None, None, Some(TaskState::Active)),
         chip("Finished", None, None, Some(TaskState::Finished)),
@@ -304,7 +304,7 @@ fn labels(query: &ListQuery, survey: &TaskSurvey) -> Vec<Chip> {
 
 async fn row(visitor: &Visitor, task: TaskView, unserved: Option<String>) -> Result<TaskRow, PageError> {
     let service = &visitor.call.service;
-    let runs = runs(visitor, task.id, MARKED).await?;
+    let runs = runs(visitor, task.id, RECENT_EXECUTIONS).await?;
     let labels = task.definition.labels.iter().map(|(name, value)| format!("{name}={value}"));
     let schedule = service.schedule_service().describe_schedule(&visitor.caller, &task.definition);
     Ok(TaskRow {
@@ -312,7 +312,7 @@ async fn row(visitor: &Visitor, task: TaskView, unserved: Option<String>) -> Res
         labels: shortened(&labels.collect::<Vec<_>>().join(" · ")),
         schedule: shortened(&visitor.zone.localize(&schedule)),
         unserved,
-        marks: Marks::of(&runs, &late_runs(visitor, &runs).await?),
+        recent: RecentExecutions::of(&runs, &late_runs(visitor, &runs).await?),
         next: match (task.next_fire_at, &task.definition.trigger) {
             _ if service.problem_service().why_task_cannot_run(&visitor.caller, task.id).is_some() => {
                 Err("cannot run")

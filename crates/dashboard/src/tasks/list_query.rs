@@ -9,8 +9,11 @@ use escapement_service::tasks::view::TaskState;
 
 use crate::frame::encoded;
 
-const SHOWS: [(&str, Show); 3] =
-    [("failing", Show::Failing), ("running", Show::Running), ("waiting", Show::Waiting)];
+const CONDITIONS: [(&str, ConditionFilter); 3] = [
+    ("failing", ConditionFilter::Failing),
+    ("running", ConditionFilter::Running),
+    ("waiting", ConditionFilter::Waiting),
+];
 /// Each order with its name in the URL and on the page.
 pub(super) const ORDERS: [(&str, TaskOrder, &str); 5] = [
     ("attention", TaskOrder::Attention, "Failing first"),
@@ -22,7 +25,7 @@ pub(super) const ORDERS: [(&str, TaskOrder, &str); 5] = [
 
 /// A filter by condition.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Show {
+pub(super) enum ConditionFilter {
     Failing,
     Running,
     Waiting,
@@ -35,7 +38,7 @@ pub(super) struct ListQuery {
     /// `name=value`, or a name for any value.
     pub(super) label: String,
     pub(super) state: Option<TaskState>,
-    pub(super) show: Option<Show>,
+    pub(super) show: Option<ConditionFilter>,
     pub(super) order: TaskOrder,
 }
 
@@ -50,7 +53,7 @@ impl ListQuery {
             search,
             label,
             state: parameters.choice("state", TaskState::NAMES),
-            show: parameters.choice("show", &SHOWS),
+            show: parameters.choice("show", &CONDITIONS),
             order: parameters
                 .choice("sort", &ORDERS.map(|(word, order, _)| (word, order)))
                 .unwrap_or_default(),
@@ -69,15 +72,15 @@ impl ListQuery {
     pub(super) fn admits(&self, state: TaskState, condition: TaskCondition) -> bool {
         self.state.is_none_or(|wanted| wanted == state)
             && self.show.is_none_or(|show| match show {
-                Show::Failing => condition.is_failing,
-                Show::Running => condition.is_running,
-                Show::Waiting => condition.is_waiting,
+                ConditionFilter::Failing => condition.is_failing,
+                ConditionFilter::Running => condition.is_running,
+                ConditionFilter::Waiting => condition.is_waiting,
             })
     }
 
     /// The parameters that differ from their defaults.
     pub(super) fn fields(&self) -> Vec<(&'static str, String)> {
-        let show = SHOWS.iter().find(|(_, show)| Some(*show) == self.show);
+        let show = CONDITIONS.iter().find(|(_, show)| Some(*show) == self.show);
         let order =
             ORDERS.iter().find(|(_, order, _)| *order == self.order && *order != TaskOrder::default());
         let fields = [

@@ -7,18 +7,18 @@ use super::LateRuns;
 use crate::formatting::counted;
 
 /// Executions shown as marks in a row.
-pub(super) const MARKED: usize = 20;
+pub(super) const RECENT_EXECUTIONS: usize = 20;
 /// The width of a mark, including the gap after it.
 const MARK_WIDTH: usize = 6;
 
 /// The latest executions, oldest first.
-pub(super) struct Marks {
+pub(super) struct RecentExecutions {
     pub(super) title: String,
     /// SVG paths, each after its class.
     pub(super) paths: Vec<(&'static str, String)>,
 }
 
-impl Marks {
+impl RecentExecutions {
     pub(super) fn of(runs: &[std::sync::Arc<ExecutionRow>], late_runs: &LateRuns) -> Self {
         let mut succeeded = String::new();
         let mut late = String::new();
@@ -26,8 +26,8 @@ impl Marks {
         let mut open = String::new();
         let mut skipped = String::new();
         let mut counts = [0_usize; 5];
-        for (place, run) in runs.iter().take(MARKED).enumerate() {
-            let x = (MARKED - 1 - place) * MARK_WIDTH;
+        for (place, run) in runs.iter().take(RECENT_EXECUTIONS).enumerate() {
+            let x = (RECENT_EXECUTIONS - 1 - place) * MARK_WIDTH;
             let (kind, path, mark) = match run.status {
                 Status::Succeeded if late_runs.contains_key(&run.id) => {
                     (4, &mut late, format!("M{x} 7h4v4h-4z"))

@@ -111,8 +111,8 @@ impl WorkingDirectory {
                     .and_then(|()| collector.report_missing(&wanted.artifacts))
                 {
                     Ok(()) => Ok(()),
-                    Err(Abort::Limit(error)) => send(collector.node, &Collected::Error(error)),
-                    Err(Abort::Stream(error)) => Err(error),
+                    Err(EarlyEnd::Limit(error)) => send(collector.node, &Collected::Error(error)),
+                    Err(EarlyEnd::Stream(error)) => Err(error),
                 }
             })?,
             Err(error) => {
@@ -130,12 +130,12 @@ fn send(node: &mut dyn Write, message: &Collected) -> io::Result<()> {
 }
 
 /// Why the search ends early.
-enum Abort {
+enum EarlyEnd {
     Limit(String),
     Stream(io::Error),
 }
 
-impl From<io::Error> for Abort {
+impl From<io::Error> for EarlyEnd {
     fn from(error: io::Error) -> Self {
         Self::Stream(error)
     }
@@ -217,10 +217,10 @@ impl<'a> Collector<'a> {
         }
     }
 
-    fn collect(&mut self, text: &str, junit: bool) -> Result<(), Abort> {
+    fn collect(&mut self, text: &str, junit: bool) -> Result<(), EarlyEnd> {
         let field = if junit { "junit" } else { "artifacts" };
         let pattern =
-            ArtifactPattern::new(text).map_err(|error| Abort::Limit(format!("`{text}`: {error}")))?;
+            ArtifactPattern::new(text).map_err(|error| EarlyEnd::Limit(format!("`{text}`: {error}")))?;
         let start = pattern.start();
         let mut search = Search { pattern, junit, has_match: false, foreign: None };
         self.search(self.root, "", &start, &mut search)?;
@@ -239,7 +239,7 @@ impl<'a> Collector<'a> {
     }
 
     /// Reports a path that is not kept: as an error if it was asked for, else as a notice.
-    fn skip(&mut self, path: &str, is_error: bool, reason: impl std::fmt::Display) -> Result<(), Abort> {
+    fn skip(&mut self, path: &str, is_error: bool, reason: impl std::fmt::Display) -> Result<(), EarlyEnd> {
         let path = path[..path.floor_char_boundary(ARTIFACT_PATH_BYTES_MAX)].escape_debug();
         let message = match is_error {
             true => Collected::Error(format!("cannot keep `{path}`: {reason}")),
@@ -255,7 +255,7 @@ impl<'a> Collector<'a> {
         prefix: &str,
         positions: &Positions,
         search: &mut Search,
-    ) -> Result<(), Abort> {
+    ) -> Result<(), EarlyEnd> {
         let literals = search.pattern.literals(positions);
         let is_named = literals.is_some();
         let names = match literals {
@@ -268,7 +268,7 @@ impl<'a> Collector<'a> {
         };
         self.entries += names.len();
         if self.entries > ENTRIES_MAX {
-            return Err(Abort::Limit(format!("the patterns search more than {ENTRIES_MAX} files")));
+            return Err(EarlyEnd::Limit(format!("the patterns search more than {ENTRIES_MAX} files")));
         }
         for name in names {
             let text = name.to_string_lossy();
@@ -329,7 +329,7 @@ impl<'a> Collector<'a> {
         name: &CStr,
         path: String,
         search: &mut Search,
-    ) -> Result<(), Abort> {
+    ) -> Result<(), EarlyEnd> {
         let junit = search.junit;
         if self.sent.contains(&path) {
             return Ok(());
@@ -372,16 +372,16 @@ impl<'a> Collector<'a> {
         let executable = found.mode() & 0o100 != 0;
         send(self.node, &Collected::File { path: path.clone(), bytes, executable, junit })?;
         if io::copy(&mut file.take(bytes), self.node)? < bytes {
-            return Err(Abort::Stream(io::ErrorKind::UnexpectedEof.into()));
+            return Err(EarlyEnd::Stream(io::ErrorKind::UnexpectedEof.into()));
         }
         self.sent_bytes += bytes;
         self.sent.insert(path);
         Ok(())
     }
 
-    fn check_list(&self, entries: usize) -> Result<(), Abort> {
+    fn check_list(&self, entries: usize) -> Result<(), EarlyEnd> {
         if entries > ARTIFACTS_MAX || self.list_bytes > ARTIFACT_LIST_BYTES_MAX {
-            return Err(Abort::Limit(format!(
+            return Err(EarlyEnd::Limit(format!(
                 "too many files: an attempt keeps at most {ARTIFACTS_MAX}, fewer with long paths; put them \
                  into an archive such as a tar file"
             )));
@@ -390,7 +390,7 @@ impl<'a> Collector<'a> {
     }
 
     /// Links come last, when it is known which files are kept.
-    fn keep_links(&mut self) -> Result<(), Abort> {
+    fn keep_links(&mut self) -> Result<(), EarlyEnd> {
         let (symlinks, mut entries) = (std::mem::take(&mut self.symlinks), self.sent.len());
         let mut kept = Vec::new();
         for (path, target) in &symlinks {
@@ -413,7 +413,7 @@ impl<'a> Collector<'a> {
     }
 
     /// A path without wildcards names a file that the task relies on, whatever has kept it from being sent.
-    fn report_missing(&mut self, patterns: &[String]) -> Result<(), Abort> {
+    fn report_missing(&mut self, patterns: &[String]) -> Result<(), EarlyEnd> {
         let is_missing = |text: &&String| {
             ArtifactPattern::new(text)
                 .is_ok_and(|it| it.is_literal() && !self.sent.iter().any(|path| it.matches(path)))

@@ -66,7 +66,7 @@ impl std::fmt::Debug for InputArtifact {
 }
 
 /// What an attempt needs while its program runs, and afterwards.
-pub(super) struct Prepared {
+pub(super) struct PreparedArtifacts {
     /// Present if it keeps any file.
     pub(super) writer: Option<Box<dyn ArtifactWriter>>,
     pub(super) splitter: Box<Splitter>,
@@ -78,7 +78,7 @@ pub(super) async fn prepare(
     program: &Program<'_>,
     transcript: &Transcript,
     delay_reason: &mut &'static str,
-) -> Result<Prepared, String> {
+) -> Result<PreparedArtifacts, String> {
     let order = program.order;
     let has_files = order.values.iter().any(|it| ParameterKind::File.names(&it.parameters).next().is_some());
     let has_inputs = (order.execution.is_step() || has_files) && !is_set_up(order);
@@ -113,7 +113,10 @@ pub(super) async fn prepare(
     let keeps_files = is_shard || program.wanted().is_some();
     let writer =
         keeps_files.then(|| exchange.ok_or("this node cannot store artifacts")?.create(order)).transpose()?;
-    Ok(Prepared { writer, splitter: Box::new(Splitter::new(plan, &order.action, program.directory)?) })
+    Ok(PreparedArtifacts {
+        writer,
+        splitter: Box::new(Splitter::new(plan, &order.action, program.directory)?),
+    })
 }
 
 /// Puts the file of each parameter at the path that the attempt's values have for it. The cluster names only the parameter,

@@ -18,7 +18,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf, pipe};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-use super::artifacts::{Prepared, receive};
+use super::artifacts::{PreparedArtifacts, receive};
 use super::end::{Stopped, Written, end, forbid_retry, has_done_its_work};
 use super::eviction::{self, UsedDirectories};
 use super::fork_client::{ForkClient, GuardianProcess, IdleGuardian, KeptGuardian};
@@ -109,7 +109,7 @@ impl<'a> Attempt<'a> {
         program: &Program<'_>,
         cancel: CancellationToken,
         transcript: &Transcript,
-        Prepared { writer, mut splitter }: Prepared,
+        PreparedArtifacts { writer, mut splitter }: PreparedArtifacts,
     ) -> Finished {
         let order = program.order;
         let watched =

@@ -89,7 +89,7 @@ impl Refs {
 
 /// What is kept from a step's first attempt until it succeeds.
 #[derive(Serialize, Deserialize)]
-struct Mark {
+struct FirstAttemptState {
     refs: Refs,
     /// The lines that [`MOVES`] had then.
     moves: usize,
@@ -112,7 +112,7 @@ pub(super) struct StepCommits<'a> {
     remedy: &'a str,
     /// The file that has the mark.
     name: String,
-    mark: Mark,
+    mark: FirstAttemptState,
     attempt_start: Refs,
 }
 
@@ -128,7 +128,7 @@ impl<'a> StepCommits<'a> {
         let attempt_start = Refs::of(files);
         let stored =
             fs::read(files.with_file_name(&name)).ok().and_then(|it| serde_json::from_slice(&it).ok());
-        let mark = stored.unwrap_or_else(|| Mark {
+        let mark = stored.unwrap_or_else(|| FirstAttemptState {
             refs: attempt_start.clone(),
             moves: moves(files).lines().count(),
             has_undone: false,

@@ -7,7 +7,7 @@ use escapement_service::tasks::by_name::{PlannedChange, PlannedTask};
 use escapement_service::tasks::holds::PauseEffect;
 use escapement_service::tasks::schedules::upcoming::Upcoming;
 use escapement_service::tasks::view::{LoanView, TaskView};
-use escapement_task_files::tasks::{Kind, TaskDefinition};
+use escapement_task_files::tasks::{TaskDefinition, TaskKind};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -102,8 +102,8 @@ pub struct TaskLoan {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct TaskPlan<Definition = TaskDefinition> {
     /// The planned change.
-    #[schema(value_type = Change)]
-    pub change: OpenEnum<Change>,
+    #[schema(value_type = ChangeKind)]
+    pub change: OpenEnum<ChangeKind>,
     /// The task as it would be.
     #[schema(value_type = TaskDefinition)]
     pub task: Definition,
@@ -114,7 +114,8 @@ pub struct TaskPlan<Definition = TaskDefinition> {
 string_enum! {
     /// The kind of a planned change.
     #[derive(Debug, Serialize, ToSchema)]
-    pub enum Change {
+    #[schema(as = Change)]
+    pub enum ChangeKind {
         /// No task has this name.
         Create = "create",
         /// The existing task differs.
@@ -148,7 +149,7 @@ pub struct UpcomingFire {
     /// The task's name.
     pub name: String,
     /// The task's kind.
-    #[schema(value_type = Kind)]
+    #[schema(value_type = TaskKind)]
     pub kind: String,
     /// The scheduled time.
     pub at: String,
@@ -208,9 +209,9 @@ impl From<PlannedTask> for TaskPlan {
     fn from(plan: PlannedTask) -> Self {
         Self {
             change: match plan.change {
-                PlannedChange::Create => Change::Create.into(),
-                PlannedChange::Replace => Change::Replace.into(),
-                PlannedChange::None => Change::None.into(),
+                PlannedChange::Create => ChangeKind::Create.into(),
+                PlannedChange::Replace => ChangeKind::Replace.into(),
+                PlannedChange::None => ChangeKind::None.into(),
             },
             task: TaskDefinition::of(plan.definition, plan.state),
             warnings: plan.warnings,

@@ -12,7 +12,7 @@ use super::recognition::{loose_command, name};
 
 /// What a task can have in common with the job that replaces it.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Likeness<'a> {
+enum Similarity<'a> {
     Name(&'a str),
     /// The command of a cron job.
     Command(String),
@@ -20,7 +20,7 @@ enum Likeness<'a> {
     Source(Option<&'a str>),
 }
 
-impl Likeness<'_> {
+impl Similarity<'_> {
     fn describe(&self) -> &'static str {
         match self {
             Self::Name(_) => "has its name",
@@ -31,17 +31,17 @@ impl Likeness<'_> {
     }
 }
 
-/// The likenesses of a task or a job, the strongest first. Only a recorded origin shows that a task has this import's prefix.
-fn likenesses<'a>(task: &'a Value, name: &'a str, scope: &ImportScope<'_>) -> Vec<Likeness<'a>> {
-    let mut found = vec![Likeness::Name(name)];
+/// The similarities of a task or a job, the strongest first. Only a recorded origin shows that a task has this import's prefix.
+fn similarities<'a>(task: &'a Value, name: &'a str, scope: &ImportScope<'_>) -> Vec<Similarity<'a>> {
+    let mut found = vec![Similarity::Name(name)];
     if recorded_job(task).is_some_and(|job| scope.may_have_recorded(job)) {
         let file = recorded_file(task);
         if scope.is_cron() {
-            found.extend(loose_command(task).map(Likeness::Command));
+            found.extend(loose_command(task).map(Similarity::Command));
         }
         // Other formats have names, and are often piped in parts, such as one namespace at a time.
         if scope.is_cron() || file.is_some() {
-            found.push(Likeness::Source(file));
+            found.push(Similarity::Source(file));
         }
     }
     found
@@ -58,13 +58,13 @@ impl Conversion {
     ) {
         let given: BTreeSet<&str> = self.tasks.iter().map(|task| name(&task.definition)).collect();
         let existing: BTreeSet<&str> = present.iter().map(name).collect();
-        let mut left: BTreeMap<Likeness<'_>, Vec<&str>> = BTreeMap::new();
+        let mut left: BTreeMap<Similarity<'_>, Vec<&str>> = BTreeMap::new();
         for task in present
             .iter()
             .filter(|task| is_active(task) && scope.includes(task) && !given.contains(name(task)))
         {
-            for likeness in likenesses(task, name(task), scope) {
-                left.entry(likeness).or_default().push(name(task));
+            for similarity in similarities(task, name(task), scope) {
+                left.entry(similarity).or_default().push(name(task));
             }
         }
 
@@ -72,11 +72,12 @@ impl Conversion {
         let mut reported = BTreeSet::new();
         let new = self.tasks.iter().zip(wanted).filter(|(job, _)| !existing.contains(name(&job.definition)));
         for (job, wanted) in new {
-            for likeness in likenesses(&job.definition, wanted, scope) {
-                for old in left.remove(&likeness).into_iter().flatten().filter(|old| reported.insert(*old)) {
+            for similarity in similarities(&job.definition, wanted, scope) {
+                for old in left.remove(&similarity).into_iter().flatten().filter(|old| reported.insert(*old))
+                {
                     let text = format!(
                         "this new job would run beside the task `{old}`, which {}",
-                        likeness.describe()
+                        similarity.describe()
                     );
                     refusals.push((job.at.clone(), text));
                 }

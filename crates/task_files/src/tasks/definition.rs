@@ -23,7 +23,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::action::{self, Action};
-use super::enums::{Delivery, Kind, Overlap, State};
+use super::enums::{Delivery, Overlap, State, TaskKind};
 use super::hosts::{self, LOST_AFTER_MIN, OrderedHosts, TaskHosts};
 use super::offline::OFFLINE_RANGE;
 use super::parameters::{self, TaskParameters};
@@ -48,7 +48,7 @@ request_body! {
         #[schema(max_length = 4096)]
         description: String = optional(description) or String::new(),
         /// The kind of work. Default: `generic`.
-        kind: domain::WorkKind as Kind = optional(Field::word) or domain::WorkKind::default(),
+        kind: domain::WorkKind as TaskKind = optional(Field::word) or domain::WorkKind::default(),
         /// When it runs. A request may have a list of schedules and events, which is short for a trigger of type `schedules`, or none for a
         /// manual task.
         trigger: TriggerWithOptions as Trigger = required_among(|fields, errors| {

@@ -10,9 +10,9 @@ use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-/// Defines wrappers that serialize a domain enum by its wire name.
+/// Defines wrappers that serialize a domain enum by its wire name. `as` gives the schema another name than the type.
 macro_rules! in_documents {
-    ($(#[doc = $text:literal] $visibility:vis $name:ident($domain:ty);)+) => {$(
+    ($(#[doc = $text:literal] $visibility:vis $name:ident($domain:ty) $(as $schema:literal)?;)+) => {$(
         #[doc = $text]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         $visibility struct $name($visibility $domain);
@@ -37,7 +37,7 @@ macro_rules! in_documents {
 
         impl ToSchema for $name {
             fn name() -> Cow<'static, str> {
-                Cow::Borrowed(stringify!($name))
+                Cow::Borrowed([$($schema,)? stringify!($name)][0])
             }
         }
     )+};
@@ -45,7 +45,7 @@ macro_rules! in_documents {
 
 in_documents! {
     /// The kind of work that a task does.
-    pub Kind(domain::WorkKind);
+    pub TaskKind(domain::WorkKind) as "Kind";
     /// Whether a task fires.
     pub State(state::Phase);
     /// Which missed occurrences are run.

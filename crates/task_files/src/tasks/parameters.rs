@@ -281,7 +281,7 @@ pub fn parameter_values(
     parameters: &BTreeMap<String, Parameter>,
     values: Option<Node<'_>>,
 ) -> Result<Option<String>, Vec<ValidationError>> {
-    read_values(parameters, values, Giver::Timer)
+    read_values(parameters, values, ValueSource::Timer)
 }
 
 /// As [`parameter_values`] for a manual start. The service encrypts its secret values, and checks its files.
@@ -289,12 +289,12 @@ pub(super) fn values_of_start(
     parameters: &BTreeMap<String, Parameter>,
     values: Option<Node<'_>>,
 ) -> Result<Option<String>, Vec<ValidationError>> {
-    read_values(parameters, values, Giver::Start)
+    read_values(parameters, values, ValueSource::Start)
 }
 
 /// Where values come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Giver {
+enum ValueSource {
     Start,
     Timer,
     /// A trigger, a backfill or a correction, which need not give every value.
@@ -310,13 +310,14 @@ pub fn given_values(
     values: Node<'_>,
 ) -> Result<Option<Sealed>, Vec<ValidationError>> {
     let values = Some(values).filter(|values| values.shape() != Shape::Null);
-    Ok(read_values(parameters, values, Giver::Other)?.map(|values| Sealed::in_clear(values.into_bytes())))
+    Ok(read_values(parameters, values, ValueSource::Other)?
+        .map(|values| Sealed::in_clear(values.into_bytes())))
 }
 
 fn read_values(
     parameters: &BTreeMap<String, Parameter>,
     values: Option<Node<'_>>,
-    giver: Giver,
+    source: ValueSource,
 ) -> Result<Option<String>, Vec<ValidationError>> {
     let mut errors = ValidationErrors::default();
     let field = values.map(|values| Field::new(values, "/parameters"));
@@ -330,7 +331,7 @@ fn read_values(
         errors.add("/parameters", too_long(bytes));
     }
     if errors.is_empty() {
-        check_values(parameters, &given, giver, &mut errors);
+        check_values(parameters, &given, source, &mut errors);
     }
     if !errors.is_empty() {
         return Err(errors.into_vec());
@@ -385,7 +386,7 @@ fn with_plain_integers(schema: &str, value: &str) -> Option<String> {
 fn check_values(
     parameters: &BTreeMap<String, Parameter>,
     given: &BTreeMap<String, String>,
-    giver: Giver,
+    source: ValueSource,
     errors: &mut ValidationErrors,
 ) {
     let names: Vec<&str> = parameters.keys().map(String::as_str).collect();
@@ -397,7 +398,7 @@ fn check_values(
             continue;
         };
         let kind = ParameterKind::of(parameter);
-        if kind != ParameterKind::Plain && giver != Giver::Start {
+        if kind != ParameterKind::Plain && source != ValueSource::Start {
             errors
                 .add(place, "only a manual start can give a secret value or a file; start a new run with it");
         } else if kind == ParameterKind::Secret && (!value.starts_with('"') || *value == quoted(MASK)) {
@@ -414,7 +415,7 @@ fn check_values(
         }
     }
     for (name, parameter) in parameters {
-        if giver != Giver::Other && is_required_parameter(parameter) && !given.contains_key(name) {
+        if source != ValueSource::Other && is_required_parameter(parameter) && !given.contains_key(name) {
             errors.add(
                 format!("/parameters/{name}"),
                 "a value is required, because this parameter has no default",

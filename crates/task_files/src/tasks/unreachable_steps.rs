@@ -12,7 +12,7 @@ const JOIN_ADVICE: &str = "; to join branches, write `when: none_failed`";
 
 /// What must have happened if a step runs. Steps are referred to by position.
 #[derive(Clone, Default)]
-struct Premises {
+struct Preconditions {
     succeeded: BTreeSet<usize>,
     /// One step of each set has not succeeded.
     unsuccessful: BTreeSet<Vec<usize>>,
@@ -53,9 +53,9 @@ pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut Vali
         return;
     }
     let plan = Plan::of(definition);
-    let mut all = Vec::<Premises>::new();
+    let mut all = Vec::<Preconditions>::new();
     for planned in &plan.steps {
-        let (step, mut own) = (&planned.step, Premises::default());
+        let (step, mut own) = (&planned.step, Preconditions::default());
         let is_approval = |other: &usize| plan.steps[*other].step.approval().is_some();
         if !step.is_finally {
             let is_required =

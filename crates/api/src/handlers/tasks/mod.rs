@@ -118,7 +118,7 @@ pub(crate) async fn create(call: Call, body: Content) -> HandlerResult {
     params(
         Paging,
         ("state" = Option<State>, Query, description = "Filter by state"),
-        ("kind" = Option<tasks::Kind>, Query, description = "Filter by kind"),
+        ("kind" = Option<tasks::TaskKind>, Query, description = "Filter by kind"),
         ("label" = Option<String>, Query, description = "Filter by label: `team=qa`, or `team` for any value"),
         ("name" = Option<String>, Query, description = "Filter by exact name"),
         ("id" = Option<String>, Query, description = "Filter by a substring of the id"),

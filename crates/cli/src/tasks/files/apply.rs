@@ -497,8 +497,8 @@ async fn plan(
                 }
                 let keeps_pause = task["state"] != "paused" && planned.task["state"] == "paused";
                 let change = match planned.change {
-                    OpenEnum::Known(task::Change::Create) => AppliedChange::Create,
-                    OpenEnum::Known(task::Change::None) if !follows_new => AppliedChange::None,
+                    OpenEnum::Known(task::ChangeKind::Create) => AppliedChange::Create,
+                    OpenEnum::Known(task::ChangeKind::None) if !follows_new => AppliedChange::None,
                     _ if follows_new => {
                         // The substitute that was validated may equal the existing task.
                         let planned = with_other_tasks(planned.task, task);

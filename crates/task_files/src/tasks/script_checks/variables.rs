@@ -29,7 +29,7 @@ const SETTERS: &str =
     "declare export getopts let local mapfile printf read readarray readonly typeset unset wait";
 
 /// An expansion of a variable, or a test of whether it is set.
-struct Read<'t> {
+struct VariableRead<'t> {
     name: Node<'t>,
     has_fallback: bool,
     is_required: bool,
@@ -37,15 +37,15 @@ struct Read<'t> {
 
 /// How a script uses its variables.
 #[derive(Default)]
-struct Uses<'t> {
-    reads: Vec<Read<'t>>,
+struct VariableUses<'t> {
+    reads: Vec<VariableRead<'t>>,
     /// The variables that it sets.
     set: BTreeSet<String>,
     /// Whether it runs code that it does not show, which may set any variable.
     is_open: bool,
 }
 
-impl<'t> Uses<'t> {
+impl<'t> VariableUses<'t> {
     fn of(shell: &'t Shell<'_>) -> Self {
         let mut uses = Self::default();
         // The names that stand where nothing gets a new value.
@@ -67,7 +67,11 @@ impl<'t> Uses<'t> {
                     // `${!PARAM_@}` lists names.
                     if !has(&["!"]) {
                         let has_fallback = has(&FALLBACK_OPERATORS);
-                        uses.reads.push(Read { name, has_fallback, is_required: has(&REQUIRING_OPERATORS) });
+                        uses.reads.push(VariableRead {
+                            name,
+                            has_fallback,
+                            is_required: has(&REQUIRING_OPERATORS),
+                        });
                     }
                 }
                 "variable_assignment" if assigned_name(shell.text(node)).is_none() => {
@@ -78,7 +82,11 @@ impl<'t> Uses<'t> {
                 }
                 "test_operator" | "word" if shell.text(node) == "-v" => {
                     let name = tested_name(shell, node);
-                    uses.reads.extend(name.map(|name| Read { name, has_fallback: true, is_required: false }));
+                    uses.reads.extend(name.map(|name| VariableRead {
+                        name,
+                        has_fallback: true,
+                        is_required: false,
+                    }));
                 }
                 "command" | "declaration_command" => uses.add_command(&shell.words(node), &functions),
                 _ => {}
@@ -144,7 +152,7 @@ pub(super) fn unset(
     options: Options,
     values: &Values,
 ) -> Vec<String> {
-    let Uses { reads, mut set, is_open } = Uses::of(shell);
+    let VariableUses { reads, mut set, is_open } = VariableUses::of(shell);
     let is_open = is_open || has_unknown_variables(source);
 
     let own = OWN.split_whitespace().map(|name| format!("{OWN_PREFIX}{name}"));
