@@ -12,7 +12,7 @@ use super::form::Control::{Checkboxes, Labels, Lines, Text};
 use super::form::{Field, Section};
 use super::key_operations::CONFIRM_PATH;
 use super::listing::{self, Cell, Row};
-use super::{Setting, SettingNotice, SettingPages, SubmittedSetting, invalid, parse};
+use super::{API_KEYS_SLUG, Setting, SettingNotice, SettingPages, SubmittedSetting, invalid, parse};
 use crate::frame::{Page, Visitor};
 
 pub(crate) struct ApiKeys;
@@ -20,7 +20,7 @@ pub(crate) struct ApiKeys;
 impl Setting for ApiKeys {
     const KIND: SettingPages = SettingPages {
         noun: "API key",
-        slug: "api-keys",
+        slug: API_KEYS_SLUG,
         screen: "API keys",
         list: "/settings/api-keys",
         about: "Programs and workers authenticate with an API key. To replace its secret, rotate it. Its roles and \

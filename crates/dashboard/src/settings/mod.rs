@@ -37,6 +37,9 @@ const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').r
 const TASKS_SEARCHED_MAX: usize = 1_000;
 const TASKS_NAMED_MAX: usize = 20;
 
+/// Only API keys can be rotated from their list.
+pub(crate) const API_KEYS_SLUG: &str = "api-keys";
+
 type Submission = web::Form<Vec<(String, String)>>;
 
 /// The names and paths of a kind of setting.
@@ -59,7 +62,7 @@ impl SettingPages {
     }
 
     fn can_be_rotated(&self) -> bool {
-        self.slug == api_keys::ApiKeys::KIND.slug
+        self.slug == API_KEYS_SLUG
     }
 
     fn removal(&self) -> &'static str {
