@@ -112,7 +112,7 @@ fn every_code_of_a_problem_is_listed_and_no_other() {
     let is_code =
         |text: &&str| text.len() > 3 && text.chars().all(|char| char == '_' || char.is_ascii_lowercase());
     let source = concat!(
-        include_str!("../../crates/api/src/problem.rs"),
+        include_str!("../../crates/api/src/problem/mod.rs"),
         include_str!("../../crates/api/src/problem/rejections.rs")
     )
     .split('"');

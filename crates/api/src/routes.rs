@@ -18,24 +18,25 @@ use super::access::Scope::{
 };
 use super::access::{Access, Requirement, token, token_with_either};
 use super::router::{Address, Annotation, BODY_BYTES_MAX, Entry, attach};
-use crate::handlers::access::{api_keys, grants, revoked_tokens, tenant_files, tenant_moves, tenants, users};
-use crate::handlers::agents::{inventory, join_tokens};
-use crate::handlers::audit::{self, event_feed, legal_holds};
-use crate::handlers::cluster::{self, backup, system};
-use crate::handlers::executions::{self, artifacts, bulk_operations, dead_letters, search, starts};
-use crate::handlers::limits::{breakers, gates, quotas};
-use crate::handlers::monitors::{self, ping_keys, pings};
-use crate::handlers::reports::{self, statistics};
-use crate::handlers::schedules::{self, calendars, occurrences};
+use crate::handlers::admin::access::{
+    api_keys, grants, revoked_tokens, tenant_files, tenant_moves, tenants, users,
+};
+use crate::handlers::admin::changes;
+use crate::handlers::admin::cluster::{self, backup, system};
+use crate::handlers::insight::audit::{self, event_feed, legal_holds};
+use crate::handlers::insight::reports::{self, statistics};
+use crate::handlers::monitoring::monitors::{self, ping_keys, pings};
+use crate::handlers::monitoring::{alerts, notifications, problems};
+use crate::handlers::runs::executions::{self, artifacts, bulk_operations, dead_letters, search, starts};
+use crate::handlers::runs::workflows::{approvals, publications, runs};
+use crate::handlers::runs::{hooks, test_exemptions, test_results};
+use crate::handlers::tasks::schedules::{self, calendars, occurrences};
 use crate::handlers::tasks::{
-    self, apply, batch, bulk, by_name, files as task_files, owners, reruns, versions,
+    self, apply, batch, bulk, by_name, files as task_files, ledger, owners, reruns, secrets, timers, versions,
 };
-use crate::handlers::workers::{files, leasing};
-use crate::handlers::workflows::{approvals, publications, runs};
-use crate::handlers::{
-    agent_protocol, alerts, changes, hooks, ledger, notifications, problems, secrets, test_exemptions,
-    test_results, timers,
-};
+use crate::handlers::workers::agents::{inventory, join_tokens};
+use crate::handlers::workers::limits::{breakers, gates, quotas};
+use crate::handlers::workers::{agent_protocol, files, leasing};
 
 /// The entry of a handler, with its access and optionally the largest body that it accepts.
 macro_rules! operation {

@@ -323,7 +323,7 @@ pub(crate) fn reason(visitor: &Visitor, entry: &Entry) -> String {
 
 /// The exports of `GET /api/ledger`. A page cannot link there, because the API accepts no session.
 pub(crate) async fn evidence(visitor: Visitor) -> Page {
-    let mut response = escapement_api::handlers::ledger::get(visitor.call).await?;
+    let mut response = escapement_api::handlers::tasks::ledger::get(visitor.call).await?;
     let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     if headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/html")) {

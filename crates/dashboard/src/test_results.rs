@@ -6,7 +6,7 @@ mod trend;
 use std::time::Duration;
 
 use askama::Template;
-use escapement_api::handlers::test_results::{cause, executions, respond_with_report, status};
+use escapement_api::handlers::runs::test_results::{cause, executions, respond_with_report, status};
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::base::timestamp::Span;
 use escapement_domain::executions::state::Status;

@@ -16,7 +16,7 @@ use super::entry::Shared;
 use super::revocation::Credential;
 use super::{limited_keys, turns};
 use crate::access::Access;
-use crate::handlers::agent_protocol;
+use crate::handlers::workers::agent_protocol;
 use crate::pages::token_in;
 use crate::problem::Problem;
 use crate::router::{HandlerService, Resource, Route};

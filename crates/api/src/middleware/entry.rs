@@ -26,7 +26,7 @@ use futures::TryFutureExt as _;
 
 use super::authentication::Admission;
 use super::forwarding::{self, Forwarder};
-use crate::handlers::agent_protocol::{SAMPLES_PATH, SYNC_PATH};
+use crate::handlers::workers::agent_protocol::{SAMPLES_PATH, SYNC_PATH};
 use crate::pages::Pages;
 use crate::problem::Problem;
 use crate::router;

@@ -1,7 +1,7 @@
 //! The page of a task's tests: its trends, and a grid of cases by run.
 
 use askama::Template;
-use escapement_api::handlers::test_results::group;
+use escapement_api::handlers::runs::test_results::group;
 use escapement_api::request::Parameters;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_formats::csv::{self, Quoting};

@@ -1,12 +1,16 @@
-//! Handlers for tasks.
+//! Handlers for tasks, and for their schedules, ledger, timers and secrets.
 
 pub(crate) mod apply;
 pub(crate) mod batch;
 pub(crate) mod bulk;
 pub(crate) mod by_name;
 pub(crate) mod files;
+pub mod ledger;
 pub(crate) mod owners;
 pub(crate) mod reruns;
+pub(crate) mod schedules;
+pub(crate) mod secrets;
+pub(crate) mod timers;
 pub(crate) mod versions;
 
 use actix_web::HttpResponse;
@@ -32,11 +36,10 @@ use escapement_service::tasks::schedules::occurrence_input::{PauseBody, pause_re
 use escapement_service::tasks::view::{TaskState, TaskView};
 use escapement_task_files::tasks::{self, BulkRunRequest, RunRequest, State, TaskDefinition};
 
-use super::executions::summarized_response;
+use super::runs::executions::summarized_response;
 use crate::cursor::Listing;
-use crate::handlers::executions::{await_end, read_wait};
-use crate::openapi::parameters::WaitForEnd;
-use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency, TaskInPath};
+use crate::handlers::runs::executions::{await_end, read_wait};
+use crate::openapi::parameters::{IdempotencyKey, Paging, ReadConsistency, TaskInPath, WaitForEnd};
 use crate::problem::Problem;
 use crate::request::{Call, Content, HandlerResult};
 

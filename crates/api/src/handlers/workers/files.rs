@@ -15,7 +15,7 @@ use futures::channel::mpsc;
 use futures::{SinkExt as _, StreamExt as _};
 use utoipa::ToSchema;
 
-use crate::handlers::executions::job_response;
+use crate::handlers::runs::executions::job_response;
 use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey};
 use crate::problem::Problem;
 use crate::request::{HandlerResult, Report};

@@ -18,7 +18,7 @@ use escapement_service::workers::input::{self, CompletionReport, Heartbeat, Leas
 use escapement_service::workers::leasing::Job;
 use escapement_service::workers::output::OutputReport;
 
-use crate::handlers::executions::{job_response, leased_execution, wait_left};
+use crate::handlers::runs::executions::{job_response, leased_execution, wait_left};
 use crate::openapi::parameters::{ExecutionInPath, IdempotencyKey};
 use crate::problem::Problem;
 use crate::request::{Call, Content, HandlerResult, Report};

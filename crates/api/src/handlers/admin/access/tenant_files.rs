@@ -4,7 +4,7 @@ use actix_web::HttpResponse;
 use escapement_responses::tenant_files::{ResumedTenant, TenantImport};
 use escapement_service::admin::shards::ImportStep;
 
-use crate::handlers::cluster::backup::streamed;
+use crate::handlers::admin::cluster::backup::streamed;
 use crate::problem::Problem;
 use crate::request::{Call, Content, HandlerResult};
 

@@ -8,8 +8,8 @@ use escapement_responses::timers::{Timer, TimersSet};
 use escapement_service::tasks::timers::TimerCounts;
 use escapement_service::tasks::timers::input::{BulkTimer, TimerSetting};
 
+use super::by_name::task_of;
 use crate::cursor::Listing;
-use crate::handlers::tasks::by_name::task_of;
 use crate::openapi::parameters::{IdempotencyKey, ReadConsistency, TaskInPath};
 use crate::problem::Problem;
 use crate::request::{Call, Content, HandlerResult};

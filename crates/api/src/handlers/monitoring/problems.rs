@@ -11,8 +11,8 @@ use escapement_responses::open_problems::{AffectedTask, OpenProblem, OpenProblem
 use escapement_service::Caller;
 use escapement_service::monitoring::problems;
 
-use super::ledger::item;
 use crate::cursor::Listing;
+use crate::handlers::tasks::ledger::item;
 use crate::openapi::parameters::{Paging, ReadConsistency};
 use crate::request::{Call, HandlerResult};
 

@@ -17,7 +17,7 @@ use escapement_service::runs::workflows::step_skips::StepSkipBody;
 use escapement_service::runs::workflows::steps::{WholeRun, WorkflowStep};
 
 use crate::cursor::Listing;
-use crate::handlers::executions::read_retry;
+use crate::handlers::runs::executions::read_retry;
 use crate::openapi::parameters::{Paging, ReadConsistency};
 use crate::problem::Problem;
 use crate::request::{Call, Content, HandlerResult};
