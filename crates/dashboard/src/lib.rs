@@ -3,76 +3,32 @@
 //! Each page makes the same service calls as an API client, as the signed-in user. Invariants: user input is
 //! escaped by the templates; a page loads nothing that this server does not serve; every change is a
 //! same-site form submission. Does not contain: data that the API does not expose.
+//!
+//! The pages are grouped by the areas of the service, above `context`, which they share. A task's page lists its
+//! executions, so here `tasks` builds on `runs`. `overview` combines several areas.
 
-mod acknowledge;
-mod alerts;
-mod api_viewer;
-mod approvals;
-mod artifacts;
-mod audit;
-mod bulk;
-mod chain;
-mod cluster;
-mod confirm;
-mod csv;
-mod differences;
-mod execution_list;
-mod failures;
-mod formatting;
-mod forms;
-mod frame;
-mod hooks;
-mod host_state;
-mod hosts;
-mod incidents;
-mod ledger;
-mod limits;
-mod live;
-mod monitor;
-mod navigation;
-mod notice;
-mod notifications;
-mod now;
-mod output;
-mod paging;
-mod prose;
-#[cfg(feature = "oidc")]
-mod provider_sign_in;
-mod queues;
-mod refusals;
-mod report;
+mod admin;
+mod context;
+mod insight;
+mod monitoring;
+mod overview;
 mod routes;
-mod run_form;
 mod runs;
-mod session;
-mod settings;
-mod strip;
-mod task_fields;
-mod task_form;
-mod task_history;
-mod task_steps;
 mod tasks;
-mod test_exemptions;
-mod test_results;
-mod time_line;
-mod timers;
-mod week;
-mod why;
-mod workflow_run;
-mod zone;
+mod workers;
 
 use std::ops::ControlFlow;
 
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use actix_web::{HttpRequest, HttpResponse, web};
+pub use context::live::OpenPages;
 use escapement_api::middleware::entry::Shared;
 use escapement_api::pages::Pages;
 use escapement_api::problem::Problem;
 use escapement_api::router::HandlerService;
 use escapement_api::site::base;
 use futures::future::LocalBoxFuture;
-pub use live::OpenPages;
 pub use routes::pages;
 
 const STYLE: &str = concat!(
@@ -101,7 +57,7 @@ const ASSETS: [(&str, &str, &str); 8] = [
 /// The dashboard, for the middleware.
 #[derive(Default)]
 pub struct Dashboard {
-    submissions: forms::Submissions,
+    submissions: context::forms::Submissions,
 }
 
 impl Pages for Dashboard {
@@ -115,26 +71,28 @@ impl Pages for Dashboard {
         request: ServiceRequest,
         handler: &'a HandlerService,
     ) -> LocalBoxFuture<'a, Result<ServiceResponse, actix_web::Error>> {
-        Box::pin(forms::submit(&self.submissions, shared, request, handler))
+        Box::pin(context::forms::submit(&self.submissions, shared, request, handler))
     }
 
     fn finish(&self, shared: &Shared, response: ServiceResponse) -> ServiceResponse {
-        frame::finish(shared, refusals::explain(shared, response))
+        context::frame::finish(shared, context::refusals::explain(shared, response))
     }
 
     fn refusal(&self, problem: Problem) -> actix_web::Error {
-        frame::refusal(problem)
+        context::frame::refusal(problem)
     }
 
     fn sign_in_refusal(&self, shared: &Shared, problem: Problem) -> actix_web::Error {
-        session::sign_in_refusal(shared, problem)
+        context::session::sign_in_refusal(shared, problem)
     }
 }
 
 /// The overview for a signed-in user, otherwise the sign-in form.
 async fn home(request: HttpRequest, shared: web::Data<Shared>) -> HttpResponse {
-    match session::admit_to_home(&request, &shared).await {
-        ControlFlow::Continue(visitor) => now::show(visitor).await.unwrap_or_else(HttpResponse::from_error),
+    match context::session::admit_to_home(&request, &shared).await {
+        ControlFlow::Continue(visitor) => {
+            overview::show(visitor).await.unwrap_or_else(HttpResponse::from_error)
+        }
         ControlFlow::Break(response) => response,
     }
 }
@@ -144,5 +102,5 @@ async fn asset(request: HttpRequest, name: web::Path<String>) -> HttpResponse {
     let Some((_, kind, text)) = found else { return HttpResponse::NotFound().finish() };
     let mut response = HttpResponse::Ok();
     response.insert_header((CONTENT_TYPE, *kind)).insert_header((CACHE_CONTROL, "public, max-age=300"));
-    frame::compressed(response.finish(), request.headers(), web::Bytes::from_static(text.as_bytes()))
+    context::frame::compressed(response.finish(), request.headers(), web::Bytes::from_static(text.as_bytes()))
 }

@@ -15,16 +15,25 @@ macro_rules! page {
     };
 }
 
-mod editing;
-mod executions;
-mod features;
-mod general;
-mod lists;
-mod settings;
+mod admin;
+mod context;
+mod insight;
+mod monitoring;
+mod runs;
+mod tasks;
+mod workers;
 
 /// All pages. The first match wins, so `/tasks/new` must precede `/tasks/{id}`.
 pub fn pages() -> impl Iterator<Item = &'static Entry> {
-    [editing::PAGES, lists::PAGES, executions::PAGES, features::PAGES, settings::PAGES, general::PAGES]
-        .into_iter()
-        .flatten()
+    [
+        context::PAGES,
+        tasks::PAGES,
+        runs::PAGES,
+        workers::PAGES,
+        insight::PAGES,
+        monitoring::PAGES,
+        admin::PAGES,
+    ]
+    .into_iter()
+    .flatten()
 }

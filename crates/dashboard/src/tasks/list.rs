@@ -15,12 +15,12 @@ use escapement_service::tasks::view::{TaskState, TaskView};
 use escapement_service::{Consistency, ServiceError};
 
 use super::list_query::{ConditionFilter, ListQuery, ORDERS};
-use super::marks::{RECENT_EXECUTIONS, RecentExecutions};
+use super::recent_executions::{RECENT_EXECUTIONS, RecentExecutions};
 use super::{FAILING, icon_of, late_runs, runs, selection};
-use crate::csv::{optional_cell, pages};
-use crate::formatting::{DisplayTime, StatusIcon, grouped};
-use crate::frame::{Frame, Page, PageError, Visitor};
-use crate::paging::shortened;
+use crate::context::csv::{optional_cell, pages};
+use crate::context::formatting::{DisplayTime, StatusIcon, grouped};
+use crate::context::frame::{Frame, Page, PageError, Visitor};
+use crate::context::paging::shortened;
 
 /// Tasks per page.
 pub(super) const ROWS: usize = 50;

@@ -7,7 +7,7 @@ use escapement_service::tasks::listing::TaskFilter;
 use escapement_service::tasks::survey::TaskOrder;
 use escapement_service::tasks::view::TaskState;
 
-use crate::frame::encoded;
+use crate::context::frame::encoded;
 
 const CONDITIONS: [(&str, ConditionFilter); 3] = [
     ("failing", ConditionFilter::Failing),

@@ -3,8 +3,8 @@
 use escapement_domain::monitoring::monitor::{MonitorState, PingKind};
 use escapement_service::monitoring::monitors::MonitorView;
 
-use crate::formatting::DisplayTime;
-use crate::zone::Zone;
+use crate::context::formatting::DisplayTime;
+use crate::context::zone::Zone;
 
 /// The state of a task's monitor.
 pub(super) struct MonitorSection {

@@ -2,7 +2,7 @@
 
 use escapement_service::monitoring::alerts::{ResultRule, ResultSeries};
 
-use crate::zone::Zone;
+use crate::context::zone::Zone;
 
 /// The top and the bottom of a chart, in pixels.
 const TOP: f64 = 8.0;

@@ -11,9 +11,9 @@ use escapement_service::tasks::view::TaskView;
 use escapement_service::{Caller, Consistency, LargeRead};
 
 use super::LateRuns;
-use crate::formatting::{StatusIcon, format_duration, format_rough_duration};
-use crate::frame::Visitor;
-use crate::ledger::grid::icon;
+use crate::context::formatting::{StatusIcon, format_duration, format_rough_duration};
+use crate::context::frame::Visitor;
+use crate::tasks::ledger::grid::icon;
 
 pub(super) const COLUMNS: usize = 20;
 const STEPS_MAX: usize = 24;
@@ -117,7 +117,7 @@ impl RunGrid {
         let count = |status: Status| (status, views.iter().filter(|view| view.row.status == status).count());
         let counts = Status::ALL.into_iter().map(count).filter(|(_, count)| *count > 0);
         Some(Self {
-            summary: counts.map(crate::formatting::counted_status).collect::<Vec<_>>().join(", "),
+            summary: counts.map(crate::context::formatting::counted_status).collect::<Vec<_>>().join(", "),
             median: format_rough_duration(durations[durations.len() / 2]),
             runs: views.iter().map(column).collect(),
             steps: task

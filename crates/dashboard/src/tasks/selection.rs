@@ -14,12 +14,12 @@ use escapement_service::ServiceError;
 
 use super::can_start;
 use super::list::ROWS;
-use crate::confirm::{Confirmation, dependent_names};
-use crate::formatting::counted;
-use crate::frame::{Frame, Page, Visitor, see_other};
-use crate::notice::Notice;
-use crate::paging::excerpt;
-use crate::refusals::reworded;
+use crate::context::confirm::{Confirmation, dependent_names};
+use crate::context::formatting::counted;
+use crate::context::frame::{Frame, Page, Visitor, see_other};
+use crate::context::notice::Notice;
+use crate::context::paging::excerpt;
+use crate::context::refusals::reworded;
 
 type Fields = Form<Vec<(String, String)>>;
 
