@@ -282,7 +282,7 @@ fn only_the_scope_reads_task_names_for_a_response() {
     let violations: Vec<String> = sources()
         .into_iter()
         .filter(|(name, _)| responding.iter().any(|folder| name.starts_with(folder)))
-        .filter(|(name, _)| !name.contains("tests") && name != "crates/service/src/admin/access/scope.rs")
+        .filter(|(name, _)| !name.contains("tests") && name != "crates/service/src/context/scope.rs")
         .filter(|(_, text)| text.contains(".unscoped") || text.contains("::unscoped"))
         .map(|(name, _)| name)
         .collect();

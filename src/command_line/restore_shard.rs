@@ -5,7 +5,8 @@ use escapement_client::screen::note;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::{Location, ShardRequest, ShardStep};
-use escapement_service::admin::shards::{PeerTenants, ShardLink as _};
+use escapement_service::admin::shards::PeerTenants;
+use escapement_service::context::shard_link::ShardLink as _;
 
 use crate::config::Config;
 use crate::runtime::shard_link;

@@ -20,7 +20,7 @@ use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
 use escapement_security::{DataKeys, Vault};
 use escapement_service::Service;
-use escapement_service::admin::shards::FileRetention;
+use escapement_service::runs::attempt_files::FileRetention;
 use escapement_service::runs::executions::artifact_retention::ArtifactRetention;
 use escapement_service::tasks::uploads::UNUSED_UPLOAD_RETENTION;
 use escapement_store::{ArtifactStoreOptions, DiskArtifacts};
@@ -85,7 +85,7 @@ pub(super) fn file_retention(config: &Config) -> FileRetention {
 }
 
 pub(super) async fn keep_second_copies(service: Service, retention: FileRetention) {
-    service.shard_service().keep_second_copies(retention).await;
+    service.attempt_file_service().keep_second_copies(retention).await;
 }
 
 /// The uploads of each task that one pruning run has looked up, unless they are unknown.

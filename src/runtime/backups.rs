@@ -10,7 +10,7 @@ use escapement_executor::Backups;
 use escapement_security::Vault;
 use escapement_service::Service;
 use escapement_service::admin::cluster::backup::events_of;
-use escapement_service::admin::shards::uploads_for_backup;
+use escapement_service::runs::attempt_files::uploads_for_backup;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;

@@ -26,7 +26,7 @@ impl Executor for BuiltinGuard {
         output: Arc<dyn OutputSink>,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished> {
-        let Err(error) = self.service.access_service().authorize_builtin(&order, &self.keys.current_roles())
+        let Err(error) = self.service.task_service().authorize_builtin(&order, &self.keys.current_roles())
         else {
             return self.executor.run(order, output, cancel);
         };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use escapement_actors::concurrency;
 use escapement_http::ServerControl;
 use escapement_security::{Identity, PeerTls, expiry};
-use escapement_service::admin::cluster::configuration::CertificateEnd;
+use escapement_service::context::ports::CertificateEnd;
 use parking_lot::Mutex;
 
 use crate::config::{NodeTls, expiry_warnings};

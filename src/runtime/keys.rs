@@ -80,5 +80,5 @@ fn changed_at(path: &Path) -> Option<SystemTime> {
 pub(super) fn key_change_recorder(node: &Node) -> Arc<impl Fn(&str) + use<>> {
     let service = node.service.clone();
     let id = node.id;
-    Arc::new(move |source: &str| service.audit_service().record_key_change(id, source))
+    Arc::new(move |source: &str| service.record_key_change(id, source))
 }

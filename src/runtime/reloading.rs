@@ -18,8 +18,8 @@ use escapement_domain::placement::configuration::Settings;
 use escapement_http::ServerControl;
 use escapement_node::assembly::Node;
 use escapement_security::{DataKeys, Keys};
-use escapement_service::admin::cluster::configuration::{Configuration, Reloaded};
-use escapement_service::admin::cluster::service::ClusterError;
+use escapement_service::context::cluster::ClusterError;
+use escapement_service::context::ports::{Configuration, Reloaded};
 use escapement_service::monitoring::notifications::Sender;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -204,7 +204,7 @@ impl Configuration for Reloader {
         self.components.get()?.upgrade()?.certificates.warning()
     }
 
-    fn certificate_ends(&self) -> Vec<escapement_service::admin::cluster::configuration::CertificateEnd> {
+    fn certificate_ends(&self) -> Vec<escapement_service::context::ports::CertificateEnd> {
         let components = self.components.get().and_then(Weak::upgrade);
         components.map(|components| components.certificates.ends()).unwrap_or_default()
     }

@@ -66,7 +66,7 @@ async fn make(service: Service, execution: String, parameters: String) -> Result
         Parameters::deserialize(&json).map_err(|error| format!("invalid parameters: {error}"))?;
     let id = execution.parse().map_err(|_| format!("`{execution}` is not a valid execution id"))?;
     let caller = Caller {
-        principal: service.access_service().report_principal(id, &json)?,
+        principal: service.task_service().report_principal(id, &json)?,
         correlation_id: execution.as_str().into(),
         idempotency: None,
         consistency: Consistency::Local,

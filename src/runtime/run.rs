@@ -417,7 +417,7 @@ fn spawn_background_tasks(
 ) {
     let service = node.service.clone();
     let id = node_config.id;
-    concurrency::spawn_local(async move { service.audit_service().write_activities(id).await });
+    concurrency::spawn_local(async move { service.write_activities(id).await });
     let service = node.service.clone();
     concurrency::spawn_local(async move { service.schedule_service().keep_schedules_indexed().await });
     let machine = node.machine.clone();

@@ -9,7 +9,7 @@ use escapement_http::{HttpShardLink, ServeOptions, ServerHandle};
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::Keys;
 use escapement_service::Service;
-use escapement_service::admin::shards::ShardSettings;
+use escapement_service::context::shard_link::ShardSettings;
 use escapement_telemetry::Metrics;
 
 use super::run_error::{RunError, system};

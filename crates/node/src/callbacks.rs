@@ -7,7 +7,7 @@ use bytes::Bytes;
 use escapement_domain::base::identifier::{ExecutionId, NodeId};
 use escapement_executor::{CallbackMessage, CallbackResponse, Callbacks, LeaseToken};
 use escapement_raft::Transport;
-use escapement_service::workers::callbacks::CallbackRouter;
+use escapement_service::context::ports::CallbackRouter;
 use futures::future::BoxFuture;
 
 use super::peer::{PeerRequest, Reply};

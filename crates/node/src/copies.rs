@@ -13,7 +13,7 @@ use escapement_actors::ports::{
 };
 use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_service::Outputs;
-use escapement_service::admin::shards::{FileCopy, StoredFile};
+use escapement_service::context::ports::{FileCopy, StoredFile};
 
 /// Attempts whose output is requested at once.
 const ATTEMPTS_PER_READ: usize = 128;

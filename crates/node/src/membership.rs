@@ -19,11 +19,10 @@ use escapement_domain::hosts::{AgentId, node_host};
 use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_raft::{Formation, Group, Transport};
 use escapement_security::Vault;
-use escapement_service::admin::cluster::configuration::Configuration;
-use escapement_service::admin::cluster::service::{
-    Cluster, ClusterError, ClusterStatus, DiskStatus, NodeStatus,
+use escapement_service::context::cluster::{
+    Cluster, ClusterError, ClusterStatus, DiskStatus, MemberKeys, NodeStatus,
 };
-use escapement_service::tasks::secrets::master_keys::MemberKeys;
+use escapement_service::context::ports::Configuration;
 use futures::future::{BoxFuture, join, join4};
 use serde::{Deserialize, Serialize};
 

@@ -14,11 +14,9 @@ use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::encoding::codec::Since;
 use escapement_raft::{Group, Transport};
 use escapement_service::Outputs;
-use escapement_service::admin::shards::{FileCopy, StoredFile};
+use escapement_service::context::ports::{FileCopy, StoredFile};
 use escapement_service::context::read_models::{HistoryError, OutputQuery};
-use escapement_service::workers::limits::reservations::{
-    ClusterReservations, LocalReservations, Reservation,
-};
+use escapement_service::context::reservations::{ClusterReservations, LocalReservations, Reservation};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};

@@ -21,9 +21,9 @@ use escapement_domain::messages::response::CommandResponse;
 use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken};
 use escapement_raft::Transport;
 use escapement_raft::limits::FRAME_BYTES_MAX;
-use escapement_service::admin::cluster::service::DiskStatus;
-use escapement_service::admin::shards::{FileCopy, StoredFile};
-use escapement_service::workers::limits::reservations::Reservation;
+use escapement_service::context::cluster::DiskStatus;
+use escapement_service::context::ports::{FileCopy, StoredFile};
+use escapement_service::context::reservations::Reservation;
 use serde::{Deserialize, Serialize};
 
 use super::membership::WireClusterStatus;

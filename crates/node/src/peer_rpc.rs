@@ -20,7 +20,7 @@ use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_executor::Callbacks;
 use escapement_raft::{Group, NodeId, PeerService};
 use escapement_security::Vault;
-use escapement_service::admin::cluster::service::{Cluster, DiskStatus};
+use escapement_service::context::cluster::{Cluster, DiskStatus};
 use futures::future::BoxFuture;
 
 use super::outputs::{NodeOutputs, read_stored};

@@ -254,7 +254,7 @@ impl Repairer {
 
     fn record_lost_output(&self) {
         for DamagedFile { file, reason } in self.projections.log().damage().take_lost_output() {
-            self.service.shard_service().repair_output();
+            self.service.attempt_file_service().repair_output();
             let outcome = if is_alone(&self.group) {
                 "the damaged output is lost; the rest was kept".into()
             } else {

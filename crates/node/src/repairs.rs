@@ -176,7 +176,7 @@ impl Repairs {
                 let outcome = outcome.into();
                 let event = ActivityKind::DataRepaired { node, kind, file, reason, outcome, since: Since };
                 let key = path.file_stem().unwrap_or_default().to_string_lossy();
-                if let Err(error) = service.audit_service().record_repair(node, event, at, &key).await {
+                if let Err(error) = service.record_repair(node, event, at, &key).await {
                     tracing::debug!(%error, "a repair is not in the audit log yet");
                     break;
                 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use escapement_domain::base::collecting::CollectTree as _;
-use escapement_service::admin::access::api_keys::ApiKeyView;
 use escapement_service::admin::access::input::SecretScope;
 use escapement_service::admin::access::revoked_tokens::RevokedTokenView;
 use escapement_service::admin::access::users::DisabledUserView;
+use escapement_service::context::principals::ApiKeyView;
 use escapement_service::tasks::secrets::service::SecretView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

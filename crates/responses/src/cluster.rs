@@ -1,10 +1,9 @@
 //! The cluster's members and leader.
 
 use escapement_actors::ports::DiskUse;
-use escapement_service::admin::cluster::configuration::Reloaded;
-use escapement_service::admin::cluster::service::{ClusterStatus, DiskStatus, NodeStatus};
-use escapement_service::tasks::secrets::master_keys::MasterKeyStatus;
-use escapement_service::workers::service::{NodeWork, WorkerState};
+use escapement_service::admin::cluster::master_keys::MasterKeyStatus;
+use escapement_service::context::cluster::{ClusterStatus, DiskStatus, NodeStatus, NodeWork, WorkerState};
+use escapement_service::context::ports::Reloaded;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,8 +1,8 @@
 //! Master keys and their rotation.
 
 use escapement_domain::tenants::security::EncryptedKind;
-use escapement_service::tasks::secrets::key_rotation::{KeyRotation, UndecryptableValue};
-use escapement_service::tasks::secrets::master_keys::{MasterKeyStatus, ValueCounts};
+use escapement_service::admin::cluster::key_rotation::{KeyRotation, UndecryptableValue};
+use escapement_service::admin::cluster::master_keys::{MasterKeyStatus, ValueCounts};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

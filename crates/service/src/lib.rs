@@ -64,15 +64,14 @@ use escapement_executor::ProcessRules;
 use escapement_security::Vault;
 use escapement_security::reloadable::Reloadable;
 
-use self::admin::cluster::configuration::Configuration;
-use self::admin::cluster::service::Cluster;
 pub use self::context::caller::{Caller, Consistency, fingerprint};
+use self::context::cluster::Cluster;
 pub use self::context::error::ServiceError;
 pub use self::context::form_commands::FormCommands;
 pub use self::context::offloading::{LargeRead, ReadTurn};
+use self::context::ports::{CallbackRouter, Configuration};
 pub use self::context::read_models::{Outputs, ReadModels};
 use self::monitoring::notifications::Messenger;
-use self::workers::callbacks::CallbackRouter;
 
 /// How long the readiness check waits for a majority.
 const READY_WAIT: Duration = Duration::from_secs(1);
@@ -129,7 +128,7 @@ pub struct Service {
     schedules: Arc<parking_lot::Mutex<ScheduleIndex>>,
     tails: Arc<insight::audit::event_tail::EventTails>,
     listings: Arc<monitoring::notifications::listing::Listings>,
-    activities: Arc<insight::audit::activities::Activities>,
+    activities: Arc<context::activities::Activities>,
     forecasts: Arc<tasks::schedules::forecast::Forecasts>,
     alert_memory: Arc<monitoring::alerts::current::AlertMemory>,
     /// When this node first listed each condition whose beginning the state does not record.
@@ -137,7 +136,10 @@ pub struct Service {
     gateway: Arc<workers::agents::gateway::Gateway>,
     /// The URL under which users reach this node.
     site: Arc<std::sync::OnceLock<Arc<str>>>,
-    shards: Arc<admin::shards::ShardState>,
+    stores: Arc<std::sync::OnceLock<context::ports::GatewayDependencies>>,
+    attempt_files: Arc<runs::attempt_files::AttemptFileState>,
+    shards: Arc<context::shard_link::Shards>,
+    routing: Arc<admin::shards::routing::RoutingState>,
     result_copies: Arc<runs::test_results::ResultCopies>,
     /// Set only in the copy that [`Service::overriding_calendars`] returns.
     override_reason: Option<Arc<str>>,
@@ -170,7 +172,10 @@ impl Service {
             onsets: Arc::default(),
             gateway: Arc::default(),
             site: Arc::default(),
+            stores: Arc::default(),
+            attempt_files: Arc::default(),
             shards: Arc::default(),
+            routing: Arc::default(),
             result_copies: Arc::default(),
             override_reason: None,
             correction: None,

@@ -44,9 +44,9 @@ use tokio::sync::watch;
 
 use self::files::{MemoryArtifacts, OutputsWithArtifacts};
 use super::{Caller, Consistency, Service, ServiceDependencies, ServiceError};
-use crate::admin::cluster::service::{Cluster, ClusterError, ClusterStatus, NodeStatus};
+use crate::context::cluster::{Cluster, ClusterError, ClusterStatus, NodeStatus};
+use crate::context::ports::CallbackRouter;
 use crate::monitoring::notifications::{Channel, DeliveryFailure, Message, Messenger};
-use crate::workers::callbacks::CallbackRouter;
 
 /// 2026-03-01T12:00:00Z, when every test begins.
 pub const NOW: Timestamp = Timestamp(1_772_366_400_000);
@@ -230,7 +230,7 @@ pub struct TestCluster {
     /// The API addresses of further nodes.
     pub others: Mutex<Vec<String>>,
     /// The disk that every node reports.
-    pub disk: Mutex<Option<crate::admin::cluster::service::DiskStatus>>,
+    pub disk: Mutex<Option<crate::context::cluster::DiskStatus>>,
 }
 
 impl TestCluster {

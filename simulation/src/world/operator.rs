@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use escapement_domain::base::identifier::NodeId;
 use escapement_raft::Formation;
-use escapement_service::admin::cluster::service::ClusterError;
+use escapement_service::context::cluster::ClusterError;
 use escapement_service::{Service, ServiceError};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;

@@ -114,7 +114,7 @@ impl Components {
         if current == found {
             return Ok(None);
         }
-        let usage = self.service.secret_service().master_key_usage();
+        let usage = self.service.cluster_service().master_key_usage();
         for removed in current.iter().filter(|key| !found.contains(key)) {
             if let Some(counts) = usage.get(&Some(*removed)) {
                 return Err(format!(

@@ -26,7 +26,7 @@ use escapement_security::reloadable::Reloadable;
 use escapement_security::{
     ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, Role, SessionKey, TokenError, VerifiedToken, bearer,
 };
-use escapement_service::insight::audit::activities::AuditedAction;
+use escapement_service::context::activities::AuditedAction;
 use escapement_service::{Service, ServiceError};
 use escapement_telemetry::CorrelationId;
 use governor::clock::Clock;
@@ -368,7 +368,7 @@ impl Admission {
             subject: subject.into(),
             address: self.client_address(request).to_string().into(),
         };
-        self.service.audit_service().note(action, correlation_of(request));
+        self.service.note(action, correlation_of(request));
     }
 
     /// Consumes the one-time sign-in link and returns its token.
@@ -391,14 +391,14 @@ impl Admission {
     fn verify(&self, token: &str, now: Timestamp) -> Verified {
         let Some(key) = ApiKeyText::read(token) else {
             let VerifiedToken { mut principal, id, groups, .. } = self.keys.verify_token(token, now)?;
-            self.service.access_service().check_not_revoked(&principal, id.as_deref())?;
-            self.service.access_service().add_grants(&mut principal, &groups, || self.roles());
+            self.service.check_not_revoked(&principal, id.as_deref())?;
+            self.service.add_grants(&mut principal, &groups, || self.roles());
             let is_reserved = is_reserved_tenant(&principal.tenant);
             return if is_reserved { Err(TokenError::NoTenant) } else { Ok((principal, false)) };
         };
         let (mut principal, should_record) = self.service.access_service().holder_of(&key, &self.roles())?;
-        self.service.access_service().check_not_revoked(&principal, None)?;
-        self.service.access_service().add_grants(&mut principal, &[], || self.roles());
+        self.service.check_not_revoked(&principal, None)?;
+        self.service.add_grants(&mut principal, &[], || self.roles());
         Ok((principal, should_record))
     }
 

@@ -63,15 +63,11 @@ pub(crate) async fn check(
     };
     match scope {
         Scope::Tasks if limits.selects_tasks() => Ok(()),
-        Scope::Task if limits.selects_tasks() => {
-            Ok(service.access_service().reach_task(&caller, task_in(request)?).await?)
-        }
-        Scope::Execution => {
-            Ok(service.access_service().reach_execution(&caller, execution_in(request)?).await?)
-        }
+        Scope::Task if limits.selects_tasks() => Ok(service.reach_task(&caller, task_in(request)?).await?),
+        Scope::Execution => Ok(service.reach_execution(&caller, execution_in(request)?).await?),
         Scope::Queues if !limits.queues.is_empty() => Ok(()),
         Scope::Queue(parameter) if limits.allows_queue(&text_in(request, parameter)) => Ok(()),
-        Scope::Work => Ok(service.access_service().reach_work(&caller, execution_in(request)?).await?),
+        Scope::Work => Ok(service.reach_work(&caller, execution_in(request)?).await?),
         _ => Err(refused(&limits, operation)),
     }
 }

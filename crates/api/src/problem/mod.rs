@@ -18,9 +18,9 @@ use escapement_responses::problem::{FieldError, Subcode};
 use escapement_security::grants::TASK_PERMISSIONS;
 use escapement_security::{Permission, TokenError};
 use escapement_service::ServiceError;
-use escapement_service::admin::cluster::service::ClusterError;
+use escapement_service::context::cluster::ClusterError;
+use escapement_service::context::error::ApprovalError;
 use escapement_service::context::read_models::HistoryError;
-use escapement_service::runs::workflows::approvals::ApprovalError;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -14,7 +14,7 @@ use escapement_formats::json;
 use escapement_security::agent_credentials::{AgentKey, JoinTokenText};
 use escapement_security::{ApiKeyText, Permission, bearer};
 use escapement_service::ServiceError;
-use escapement_service::admin::shards::OpaqueCredential;
+use escapement_service::context::shard_messages::OpaqueCredential;
 use escapement_service::monitoring::monitors::PING_SECRET_PURPOSE;
 use escapement_service::monitoring::notifications::ProblemLink;
 use escapement_service::workers::input::lease_token;

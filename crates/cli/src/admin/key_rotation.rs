@@ -7,7 +7,7 @@ use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::zone::Zone;
 use escapement_responses::secrets::{MasterKeyRotation, Undecryptable};
-use escapement_service::tasks::secrets::master_keys::ValueCounts;
+use escapement_service::admin::cluster::master_keys::ValueCounts;
 
 /// How long a rotation may take.
 const TIMEOUT: Duration = Duration::from_secs(10 * 60);

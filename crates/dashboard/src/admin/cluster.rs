@@ -6,7 +6,7 @@ use askama::Template;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::NodeId;
 use escapement_service::ServiceError;
-use escapement_service::admin::cluster::service::{ClusterStatus, NodeStatus};
+use escapement_service::context::cluster::{ClusterStatus, NodeStatus};
 
 use crate::context::csv::{optional_cell, table};
 use crate::context::formatting::{counted, size};

@@ -37,7 +37,7 @@ pub(crate) fn dependent_names(
     let Visitor { call, caller, .. } = visitor;
     let mut dependents = call.service.task_service().dependents(caller, task);
     dependents.retain(|dependent| !also_deleted.contains(dependent));
-    let visible = dependents.iter().filter_map(|id| call.service.access_service().visible_name(caller, *id));
+    let visible = dependents.iter().filter_map(|id| call.service.visible_name(caller, *id));
     let mut names: Vec<String> = visible.collect();
     let has_hidden = names.len() < dependents.len();
 

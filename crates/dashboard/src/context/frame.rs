@@ -20,7 +20,7 @@ use escapement_api::problem::Problem;
 use escapement_api::request::Call;
 use escapement_domain::messages::command::Idempotency;
 use escapement_security::{Permission, Role};
-use escapement_service::admin::access::ScopedNames;
+use escapement_service::context::scope::ScopedNames;
 use escapement_service::tasks::view::TaskView;
 use escapement_service::{Caller, ServiceError};
 use flate2::Compression;

@@ -11,10 +11,9 @@ use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_domain::workflows::WorkflowRejection;
 use escapement_formats::json::{self, ValidationError};
 use escapement_responses::holds::TaskHold;
+use escapement_service::context::error::{ApprovalError, RecordedDecision};
 use escapement_service::runs::workflows::approval_input::decision;
-use escapement_service::runs::workflows::approvals::{
-    ApprovalError, ApprovalReview, RecordedDecision, ReviewedArtifact,
-};
+use escapement_service::runs::workflows::approvals::{ApprovalReview, ReviewedArtifact};
 use escapement_service::{Caller, Consistency, ServiceError};
 use serde_json::value::RawValue;
 

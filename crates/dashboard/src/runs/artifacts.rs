@@ -82,7 +82,7 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
     let row = service.execution_service().execution(&visitor.caller, visitor.call.execution()?).await?;
     let query = ArtifactQuery { attempt: None, after, limit: ROWS_MAX };
     let found = service.execution_service().artifacts(&visitor.caller, row.id, query).await?;
-    let name = service.access_service().visible_name(&visitor.caller, row.task);
+    let name = service.visible_name(&visitor.caller, row.task);
     let name = name.unwrap_or_else(|| "A deleted task".into());
     let page = ArtifactsPage {
         frame: Frame::new("Executions", format!("Artifacts of {name}"), &visitor),

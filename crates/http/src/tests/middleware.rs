@@ -212,7 +212,7 @@ async fn membership_is_changed_by_a_cluster_admin() {
     assert_eq!(recorded, expected);
     let wrong = api.post("/api/cluster/nodes", &json!({ "id": 0, "api": "nowhere", "pear": 1 })).await;
     assert_eq!(wrong.problem(422, "invalid"), ["/id", "/api", "/peer", "/pear"]);
-    let quorum = escapement_service::admin::cluster::service::ClusterError::Refused {
+    let quorum = escapement_service::context::cluster::ClusterError::Refused {
         reason: "the quorum would be lost".into(),
     };
     *api.node.cluster.refuse.lock() = Some(quorum);

@@ -165,7 +165,7 @@ impl Pool {
     /// Converts a pool that the caller has read, and adds its members.
     #[must_use]
     pub fn of(service: &Service, caller: &Caller, view: GateView) -> Self {
-        let members = service.limit_service().members(caller, &view.gate);
+        let members = service.pool_members(caller, &view.gate);
         let held = members.held.iter().map(|(name, holder)| (name.to_string(), holder.to_string()));
         let name = match &view.gate {
             ConcurrencyLimit::Pool(name) | ConcurrencyLimit::Label(name) | ConcurrencyLimit::Queue(name) => {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::tasks::parameter_kinds::concealed;
-use escapement_service::runs::workflows::approvals::{ApprovalReview, RecordedDecision, ReviewedArtifact};
+use escapement_service::context::error::RecordedDecision;
+use escapement_service::runs::workflows::approvals::{ApprovalReview, ReviewedArtifact};
 use escapement_task_files::tasks::written_parameters;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use escapement_formats::string_enum;
-use escapement_service::admin::access::ScopedNames;
+use escapement_service::context::scope::ScopedNames;
 use escapement_service::runs::workflows::host_grid::HostGrid;
 use escapement_service::runs::workflows::runs;
 use escapement_service::runs::workflows::runs::{RunView, StepView};

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use escapement_domain::base::identifier::NodeId;
 use escapement_domain::messages::command::Idempotency;
+use escapement_domain::state::CLUSTER_TENANT;
 use escapement_security::{Permission, Principal};
 use sha2::{Digest as _, Sha256};
 
@@ -80,4 +82,27 @@ pub fn fingerprint(subject: &str, parts: &[&str]) -> [u8; 32] {
         hash.update(part.as_bytes());
     }
     hash.finalize().into()
+}
+
+/// Returns the tenant whose events the caller requests, if the caller may audit it.
+pub(crate) fn may_audit<'c>(caller: &'c Caller, tenant: Option<&'c str>) -> Result<&'c str, ServiceError> {
+    let name = tenant.unwrap_or_else(|| caller.tenant());
+    if name != caller.tenant() || name == CLUSTER_TENANT {
+        caller.may(Permission::AuditAllTenants)?;
+    } else if caller.may(Permission::AuditAllTenants).is_err() {
+        caller.may(Permission::Audit)?;
+    }
+    Ok(name)
+}
+
+/// The caller of a node's own requests.
+pub(crate) fn node_caller(node: NodeId) -> Caller {
+    let subject = format!("node {node}");
+    let principal = Principal { subject, tenant: CLUSTER_TENANT.into(), roles: Vec::new(), limits: None };
+    Caller {
+        principal,
+        correlation_id: "configuration".into(),
+        idempotency: None,
+        consistency: Consistency::Local,
+    }
 }

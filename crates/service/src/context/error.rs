@@ -10,11 +10,12 @@ use escapement_domain::messages::response::Rejection;
 use escapement_domain::tasks::plan::TimetableError;
 use escapement_formats::json::{ValidationError, shown};
 use escapement_security::Denied;
+use serde::Deserialize;
+use serde_json::value::RawValue;
 
-use crate::admin::cluster::service::ClusterError;
+use crate::context::cluster::ClusterError;
 use crate::context::read_models::HistoryError;
 use crate::context::rejection_wording::reworded;
-use crate::runs::workflows::approvals::ApprovalError;
 
 /// The start of the text of [`ServiceError::StorageQuota`]. It is stored: the log keeps a refusal under its idempotency
 /// key only as a text, from which a repeated request gets the error back.
@@ -266,6 +267,47 @@ impl From<SubmitError> for ServiceError {
             SubmitError::NotMember { .. } => Self::NotMember,
         }
     }
+}
+
+/// Why the service refuses a decision.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ApprovalError {
+    /// The caller lacks the step's role.
+    #[error("deciding this approval requires the role `{}`", shown(role))]
+    RoleRequired {
+        /// The role.
+        role: String,
+    },
+    /// The caller reviewed something else.
+    #[error(
+        "this approval has another digest: its definition, parameters or artifacts differ; review it again"
+    )]
+    DigestMismatch,
+    /// Somebody else has decided, or the caller has decided otherwise.
+    #[error("this step was already {} by {} at {}", .0.decision, .0.approver, .0.decided_at)]
+    Decided(Box<RecordedDecision>),
+}
+
+/// A decision, as the result of the approval's execution has it.
+#[derive(Clone, Debug, Deserialize)]
+pub struct RecordedDecision {
+    /// `approved` or `rejected`.
+    pub decision: String,
+    /// Who decided.
+    pub approver: String,
+    /// When.
+    pub decided_at: String,
+    /// The approver's comment.
+    pub comment: Option<String>,
+    /// The digest of what was decided on.
+    pub digest: String,
+    /// The position of the decision's record in the tenant's hash chain.
+    pub audit_seq: u64,
+    /// The values of the approval's parameters, if it has any and was granted.
+    pub parameters: Option<Box<RawValue>>,
+    /// Whether an earlier request has recorded it.
+    #[serde(skip)]
+    pub is_repeated: bool,
 }
 
 #[cfg(test)]

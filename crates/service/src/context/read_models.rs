@@ -23,7 +23,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 
-use crate::admin::shards::{FileCopy, StoredFile};
+use crate::context::ports::{FileCopy, StoredFile};
 
 pub use escapement_actors::event_log::EventPage;
 pub use escapement_actors::output::{LineStream, OutputCursor, OutputLine, OutputPage};

@@ -9,9 +9,9 @@ use escapement_formats::json::ValidationError;
 
 use super::caller::Caller;
 use crate::Service;
-use crate::admin::access::visibility::names_other_tasks;
 use crate::context::error::ServiceError;
 use crate::context::form_commands::number_key;
+use crate::context::visibility::names_other_tasks;
 
 /// The result of a command, and its log index.
 pub(crate) struct Committed {
@@ -25,7 +25,7 @@ impl Service {
     /// # Errors
     /// [`ServiceError`]: rejected, or no response.
     pub(crate) async fn execute(&self, caller: &Caller, intent: Intent) -> Result<Committed, ServiceError> {
-        let may_store = self.limit_service().may_store(caller, &intent);
+        let may_store = self.may_store(caller, &intent);
         let committed = match may_store {
             Ok(()) => self.execute_with_key(caller, caller.idempotency.clone(), intent).await,
             Err(refused) => Err(refused),
@@ -86,7 +86,7 @@ impl Service {
         pool::forbid_refusal();
         let response = match self.shard_settings() {
             None => self.deps.leader.submit(Submission { client, intent }).await?,
-            Some(_) => Box::pin(self.shard_service().submit_on_shard(Submission { client, intent })).await?,
+            Some(_) => Box::pin(self.submit_on_shard(Submission { client, intent })).await?,
         };
         let accepted = match response.outcome {
             Ok(accepted) => accepted,
@@ -94,7 +94,7 @@ impl Service {
                 if caller.is_limited() && names_other_tasks(&mut rejection) {
                     // This node must know the labels of every task that the rejection names.
                     self.await_applied(response.index).await?;
-                    return Err(self.access_service().without_hidden_tasks(caller, rejection));
+                    return Err(self.without_hidden_tasks(caller, rejection));
                 }
                 return Err(rejection.into());
             }

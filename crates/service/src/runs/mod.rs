@@ -1,5 +1,6 @@
 //! Runs of tasks: starts, executions, workflows, dependencies by date, hooks and test results.
 
+pub mod attempt_files;
 pub mod dates;
 pub mod executions;
 pub mod hooks;

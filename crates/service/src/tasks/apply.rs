@@ -199,7 +199,7 @@ impl<'a> TaskService<'a> {
         let mut items = Vec::from_iter(changes.into_values());
         // An invalid task is not among the planned ones, so the others would be compared with its stored version.
         if errors.is_empty() {
-            let planned = crate::runs::dates::planned_tasks(&items);
+            let planned = crate::tasks::date_checks::planned_tasks(&items);
             let written = items.iter().filter_map(|(pointer, change)| Some((pointer, change.definition()?)));
             let found = written.flat_map(|(pointer, it)| self.relation_errors(caller, it, &planned, pointer));
             let saved: BTreeSet<_> = ids.iter().chain(request.delete.keys()).collect_tree();
@@ -218,7 +218,7 @@ impl<'a> TaskService<'a> {
             caller.may_change_task(&task).map_err(|error| about(pointer.clone(), error))?;
             items.push((pointer.clone(), TaskChangeRequest::Delete { task: *id, version: task.version }));
         }
-        self.date_service().check_changes(caller, &items)?;
+        self.check_date_changes(caller, &items)?;
         // Before the size is checked, because a client answers that refusal with single changes.
         let (breakage, losses) = self.breakage_and_losses(caller, &items).await;
         if !losses.is_empty() && !request.force {

@@ -1,7 +1,7 @@
 //! Checks that the caller may save an action, and records the caller's rights in the definition.
 //!
 //! An action runs later, without a token. The recorded [`Author`] lets a node repeat the check when an
-//! attempt starts: see [`builtin_rights`](crate::admin::access::builtin_rights) and
+//! attempt starts: see [`builtin_rights`](crate::tasks::builtin_rights) and
 //! [`secret_scopes`](crate::tasks::secrets::scopes). A definition without an author was saved by its owner without a
 //! label limit, or before format 15.
 //!
@@ -18,9 +18,9 @@ use escapement_security::{Permission, Principal, Reference, references};
 
 use super::TaskService;
 use super::redaction::texts_with_secrets;
-use crate::admin::access::owner_grant::with_owner_grant;
-use crate::admin::access::steps::StepUse;
 use crate::context::caller::Caller;
+use crate::tasks::owner_grant::with_owner_grant;
+use crate::tasks::step_rights::StepUse;
 
 /// The labels to which a principal's API key is limited; none for other principals.
 pub(crate) fn label_limit(principal: &Principal) -> &[Arc<str>] {
@@ -91,7 +91,7 @@ impl TaskService<'_> {
         definition: &Definition,
         pointer: &str,
     ) -> Result<Option<Author>, Vec<ValidationError>> {
-        let errors = self.access_service().refused_steps(caller, StepUse::Save, owner, definition, pointer);
+        let errors = self.refused_steps(caller, StepUse::Save, owner, definition, pointer);
         if !errors.is_empty() {
             return Err(errors);
         }

@@ -48,11 +48,10 @@ impl TaskService<'_> {
         caller: &Caller,
         changes: &TaskChangeRequests,
     ) -> Result<Changed, TaskChangeError> {
-        self.limit_service().may_store(caller, &Intent::ChangeTasks(changes.clone()))?;
+        self.may_store(caller, &Intent::ChangeTasks(changes.clone()))?;
         let response = dry_run(&self.deps.machine, &self.client(caller, None), changes);
         let outcome = response.map_err(ServiceError::from)?.outcome;
-        let outcome =
-            outcome.map_err(|rejection| self.access_service().without_hidden_tasks(caller, rejection));
+        let outcome = outcome.map_err(|rejection| self.without_hidden_tasks(caller, rejection));
         change_result(outcome, &named_by(changes))
     }
 }

@@ -19,12 +19,12 @@ use super::TaskService;
 use super::redaction::{mask_errors, restore};
 use super::short_form::point_into;
 use super::successors::{EarlierTasks, OtherTasks};
-use crate::admin::access::steps::StepUse;
-use crate::admin::access::task_rights::OwnedTask;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::offloading::is_slow_definition;
-use crate::runs::dates::PlannedTasks;
+use crate::context::task_rights::OwnedTask;
+use crate::tasks::date_checks::PlannedTasks;
+use crate::tasks::step_rights::StepUse;
 
 /// Why a definition is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ impl<'a> TaskService<'a> {
         let planned = id.into_iter().map(|id| (id, Some(&checked.definition))).collect_tree();
         let mut errors = Vec::new();
         if occasion != Occasion::Plan {
-            errors.extend(self.date_service().errors(caller, id, &checked.definition, &planned, pointer));
+            errors.extend(self.date_errors(caller, id, &checked.definition, &planned, pointer));
             errors.extend(id.and_then(|id| self.stale_zone_error(caller, id, &planned, &|_| false, pointer)));
         }
         if occasion == Occasion::Save {
@@ -133,7 +133,7 @@ impl<'a> TaskService<'a> {
         self.check_references((&caller, original), None, &checked.definition, node, pointer, names)?;
         self.complete_trigger(&caller, None, &mut checked.definition, node, pointer, earlier)?;
         self.check_offline(&caller, &checked.definition, pointer)?;
-        self.start_service().record_authors(original, &mut checked.definition);
+        self.record_authors(original, &mut checked.definition);
         if let Err(mut errors) = self.authorize_new(&caller, &mut checked.definition, pointer) {
             point_into(node, pointer, &mut errors);
             return Err(errors);
@@ -217,7 +217,7 @@ impl<'a> TaskService<'a> {
         pointer: &str,
         names: &TaskNames,
     ) -> Vec<ValidationError> {
-        let mut errors = self.access_service().scope_errors(caller, definition, pointer, names);
+        let mut errors = self.scope_errors(caller, definition, pointer, names);
         errors.extend(self.unknown_roles(definition, pointer));
         errors.extend(self.refused_calls(original, definition, pointer, names));
         let unfit =
@@ -237,12 +237,12 @@ impl<'a> TaskService<'a> {
         definition: &mut Definition,
     ) -> Result<(), Vec<ValidationError>> {
         let mut errors = self.reference_errors((caller, caller), definition, "", &TaskNames::new());
-        errors.extend(self.date_service().errors(caller, Some(id), definition, &PlannedTasks::new(), ""));
+        errors.extend(self.date_errors(caller, Some(id), definition, &PlannedTasks::new(), ""));
         if !errors.is_empty() {
             return Err(errors);
         }
 
-        self.start_service().record_authors(caller, definition);
+        self.record_authors(caller, definition);
         self.authorize_new(caller, definition, "")
     }
 
@@ -307,7 +307,7 @@ impl<'a> TaskService<'a> {
             refuse_masks(&checked.definition, Some(&present), node, pointer).map_err(invalid)?;
         }
         keep_stored_utc(&mut checked.definition, &present);
-        self.start_service().update_authors(original, &task.owner, &present, &mut checked.definition);
+        self.update_authors(original, &task.owner, &present, &mut checked.definition);
         self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer).map_err(
             |mut errors| {
                 point_into(node, pointer, &mut errors);
@@ -332,8 +332,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<(), ServiceError> {
         let caller = caller
             .acting_on(&[OwnedTask::written(owner, definition)], |principal| principal.may_change(owner))?;
-        let mut faults =
-            self.access_service().refused_steps(&caller, StepUse::Save, owner, definition, pointer);
+        let mut faults = self.refused_steps(&caller, StepUse::Save, owner, definition, pointer);
         faults.extend(self.check_offline(&caller, definition, pointer).err().unwrap_or_default());
         if faults.is_empty() { Ok(()) } else { Err(ServiceError::Invalid { faults }) }
     }

@@ -206,5 +206,5 @@ pub(super) fn described(selector: &HostSelector) -> String {
 }
 
 pub(super) fn listed(names: &[&Arc<str>]) -> String {
-    crate::context::listing::listed(names.iter().map(|name| format!("`{name}`")), NAMES_SHOWN_MAX)
+    crate::context::wording::listed(names.iter().map(|name| format!("`{name}`")), NAMES_SHOWN_MAX)
 }

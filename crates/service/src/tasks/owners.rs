@@ -19,9 +19,9 @@ use escapement_security::Permission;
 use super::TaskService;
 use super::references::TaskReferences;
 use super::view::TaskView;
-use crate::admin::access::steps::StepUse;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
+use crate::tasks::step_rights::StepUse;
 
 fn refused(details: impl IntoIterator<Item = String>) -> ServiceError {
     let error = |detail| ValidationError { pointer: "/owner".into(), detail };
@@ -103,7 +103,7 @@ impl<'a> TaskService<'a> {
         let principal = if caller.principal.subject == owner {
             caller.principal.clone()
         } else if owner.starts_with(API_KEY_SUBJECT) {
-            let key = self.start_service().principal_of_key(caller.tenant(), owner);
+            let key = self.principal_of_key(caller.tenant(), owner);
             key.ok_or_else(|| refused([format!("the API key `{owner}` does not exist, or is disabled")]))?
         } else {
             return Err(refused([format!(
@@ -120,10 +120,9 @@ impl<'a> TaskService<'a> {
         }
 
         // The later checks would call such a task missing, as they must when the key itself asks.
-        let access = self.access_service();
         let hidden = TaskReferences::by(present).tasks().chain(present.awaited_tasks());
-        let hidden = BTreeSet::from_iter(hidden.filter(|other| !access.reaches_task(&next, *other)));
-        let names = Vec::from_iter(hidden.into_iter().filter_map(|other| access.visible_name(caller, other)));
+        let hidden = BTreeSet::from_iter(hidden.filter(|other| !self.reaches_task(&next, *other)));
+        let names = Vec::from_iter(hidden.into_iter().filter_map(|other| self.visible_name(caller, other)));
         if !names.is_empty() {
             let unseen = |name| lacks(format!("it refers to the task `{name}`, which `{owner}` may not see"));
             return Err(refused(names.into_iter().map(unseen)));
@@ -131,7 +130,7 @@ impl<'a> TaskService<'a> {
 
         let mut definition = Definition { author: None, ..present.clone() };
         // The caller must not make a task do what they could not have saved themselves.
-        let faults = access.refused_steps(caller, StepUse::Save, owner, &definition, "");
+        let faults = self.refused_steps(caller, StepUse::Save, owner, &definition, "");
         if !faults.is_empty() {
             return Err(refused(faults.into_iter().map(|it| format!("{}: {}", it.pointer, it.detail))));
         }

@@ -70,7 +70,7 @@ impl<'a> TaskService<'a> {
         near: Span,
     ) -> Result<Option<Timestamp>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
-        self.access_service().require_readable(caller, task)?;
+        self.require_readable(caller, task)?;
         let Some((task, calendars)) = self.find_task_with_calendars(caller.tenant(), task) else {
             return Ok(None);
         };

@@ -17,8 +17,7 @@ use escapement_task_files::tasks::{errors_among_others, placed_calls};
 use super::TaskService;
 use super::listing::SCAN_BATCH;
 use crate::context::caller::Caller;
-use crate::runs::dates::PlannedTasks;
-use crate::runs::hooks::input::may_publish;
+use crate::tasks::date_checks::PlannedTasks;
 
 /// Returns a task's definition, if it exists.
 type FindTask<'a> = &'a dyn Fn(TaskId) -> Option<Definition>;
@@ -90,7 +89,7 @@ impl TaskService<'_> {
         let mut errors = relation_errors(definition, &find, &find_calendar, &hooks);
 
         for (place, name) in definition.notify.iter().enumerate() {
-            if !self.notification_service().has_notification(caller.tenant(), name) {
+            if !self.has_notification(caller.tenant(), name) {
                 let detail = format!(
                     "there is no notification `{name}`, so nobody would be notified; declare it under `notifications:` in \
                      the file, or run `escapement notification put {name}` first"
@@ -151,5 +150,17 @@ impl TaskService<'_> {
                 })
                 .collect()
         })
+    }
+}
+
+/// Stands for the sender's event type in the name of the event.
+pub(crate) const TYPE_PLACEHOLDER: &str = "{type}";
+
+/// Whether a hook with this `event` can publish an event of this name.
+#[must_use]
+pub(crate) fn may_publish(pattern: &str, event: &str) -> bool {
+    match pattern.split_once(TYPE_PLACEHOLDER) {
+        Some((before, after)) => event.strip_prefix(before).is_some_and(|rest| rest.ends_with(after)),
+        None => pattern == event,
     }
 }

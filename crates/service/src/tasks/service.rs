@@ -19,7 +19,7 @@ use super::TaskService;
 use super::references::TaskReferences;
 use super::view::{TaskState, TaskView};
 use super::waiting_jobs::older_version_warning;
-use crate::context::caller::{Caller, Consistency};
+use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::ExecutionRow;
 
@@ -69,7 +69,7 @@ impl<'a> TaskService<'a> {
     pub async fn task(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        self.access_service().require_readable(caller, id)?;
+        self.require_readable(caller, id)?;
         self.view(caller, id).await
     }
 
@@ -223,7 +223,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<(LocalClock, Vec<DisplayedInstant>), ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        self.access_service().require_readable(caller, id)?;
+        self.require_readable(caller, id)?;
         let (task, calendars) =
             self.find_task_with_calendars(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
         let clock = LocalClock::of(&task.definition.open_definition()?.trigger);
@@ -235,26 +235,6 @@ impl<'a> TaskService<'a> {
             Ok((clock, next))
         };
         self.evaluate(caller, search).await
-    }
-
-    /// Finds a task in the caller's scope. If it is missing locally, catches up with the leader and checks
-    /// again.
-    ///
-    /// Authorization checked the scope before the request's body arrived, and the labels may have changed
-    /// since.
-    pub(crate) async fn require_task(self, caller: &Caller, id: TaskId) -> Result<Task, ServiceError> {
-        let find = || self.find_task(caller.tenant(), id).filter(|task| caller.reaches(task));
-        if let Some(task) = find() {
-            return Ok(task);
-        }
-        if caller.consistency == Consistency::Linearizable {
-            self.barrier().await?;
-        }
-        find().ok_or(ServiceError::NoSuchTask)
-    }
-
-    pub(crate) fn find_task(self, tenant: &str, id: TaskId) -> Option<Task> {
-        self.deps.machine.read(|replica| replica.task(replica.tenant_number(tenant)?, id).cloned())
     }
 
     /// Returns a task and its calendars.

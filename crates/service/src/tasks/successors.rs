@@ -12,7 +12,7 @@ use escapement_task_files::tasks::{TaskNames, complete_successor, loses_inherite
 
 use super::TaskService;
 use crate::context::caller::Caller;
-use crate::runs::dates::PlannedTasks;
+use crate::tasks::date_checks::PlannedTasks;
 
 /// The definitions that a request has planned so far; `None` for a task that is invalid, or whose turn has not come.
 pub(crate) type EarlierTasks = BTreeMap<TaskId, Option<Definition>>;

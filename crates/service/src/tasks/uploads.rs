@@ -19,11 +19,11 @@ use escapement_formats::json::ValidationError;
 use sha2::{Digest as _, Sha256};
 
 use super::TaskService;
-use crate::admin::shards::{FileCopy, StoredFile};
 use crate::context::caller::{Caller, fingerprint};
 use crate::context::error::ServiceError;
+use crate::context::ports::{FileCopy, StoredFile};
 use crate::context::read_models::{ExecutionQuery, ExecutionRow};
-use crate::workers::limits::reservations::{ReservedSpace, UploadSize};
+use crate::context::reservations::{ReservedSpace, UploadSize};
 
 /// How long after its upload a file can be given to a start.
 const UPLOAD_VALIDITY: Span = Span::hours(12);
@@ -152,11 +152,11 @@ impl<'a> TaskService<'a> {
             UploadSize::Exactly(_) => size,
             UploadSize::AtMost(bytes) => UploadSize::AtMost(bytes.min(FILE_BYTES_MAX as u64)),
         };
-        let stores = self.gateway.dependencies()?;
+        let stores = self.stores()?;
         let store = stores.artifacts.as_ref().ok_or_else(|| unstored("this node stores no artifacts"))?;
 
         let upload_id = new_upload_id(self.fresh_command().0, &caller.principal.subject);
-        let space = self.limit_service().reserve(task.tenant, upload_id, size).await?;
+        let space = self.reserve(task.tenant, upload_id, size).await?;
         let announced = Upload { task: id, id: upload_id, bytes: space.bytes(), sha256: Hash::default() };
         let writer = store.create(upload_key(task.tenant, announced));
         Ok(IncomingFile { tenant: task.tenant, announced, bytes: 0, digest: Sha256::new(), writer, space })
@@ -179,7 +179,7 @@ impl<'a> TaskService<'a> {
         let key = upload_key(tenant, upload);
         let stored = if bytes == announced.bytes { writer.finish() } else { writer.finish_as(key) };
         stored.await.map_err(unstored)?;
-        self.replicate(key, bytes, &[self.gateway.dependencies()?.node]).await?;
+        self.replicate(key, bytes, &[self.stores()?.node]).await?;
         Ok(upload)
     }
 

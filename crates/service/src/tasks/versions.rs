@@ -17,8 +17,8 @@ use super::TaskService;
 use super::redaction::Concealed;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
+use crate::context::lookups::first_position;
 use crate::context::read_models::{ExecutionQuery, Mark, StreamPage};
-use crate::insight::audit::events::first_position;
 
 /// Events read per batch while searching for one that has a version.
 const SCAN_BATCH: usize = 32;
@@ -58,7 +58,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<Vec<DefinitionVersion>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        self.access_service().require_readable(caller, id)?;
+        self.require_readable(caller, id)?;
         let task = self.find_task(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
         let head = self.stream_head(task.tenant, id).await?;
         let sees_secrets = caller.may_change_task(&task).is_ok();
@@ -77,7 +77,7 @@ impl<'a> TaskService<'a> {
     /// The name of a deleted task for display, if the caller may see it and its event can be read.
     #[must_use]
     pub fn visible_name_of_deleted(self, caller: &Caller, id: TaskId) -> Option<String> {
-        self.access_service().require_readable(caller, id).ok()?;
+        self.require_readable(caller, id).ok()?;
         self.name_of_deleted(caller, id).ok()?
     }
 
@@ -124,7 +124,7 @@ impl<'a> TaskService<'a> {
         let mut found = None;
         let mut examined = 0;
         let mark = Mark::ChangeOf(Subject::Task(id));
-        self.change_service().each_marked(tenant, &mark, 0..u64::MAX, true, &mut |record| {
+        self.each_marked(tenant, &mark, 0..u64::MAX, true, &mut |record| {
             examined += 1;
             if matches!(record.event, Event::TaskUpdated { version, .. } if version == wanted) {
                 found = Some(record);

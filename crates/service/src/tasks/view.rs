@@ -18,6 +18,7 @@ use crate::context::caller::Caller;
 pub use escapement_domain::tasks::state::Phase as TaskState;
 
 use crate::context::error::ServiceError;
+use crate::context::task_rights::OwnedTask;
 
 /// A snapshot of a task.
 #[derive(Clone, Debug)]
@@ -92,9 +93,7 @@ impl TaskService<'_> {
             let all = replica.tenant_number(caller.tenant()).into_iter().flat_map(|it| replica.timers_of(it));
             all.map(|(task, pending)| (task, pending.count())).collect()
         });
-        let readable = counts
-            .into_iter()
-            .filter(|(task, _)| self.access_service().require_readable(caller, *task).is_ok());
+        let readable = counts.into_iter().filter(|(task, _)| self.require_readable(caller, *task).is_ok());
         readable.map(|(_, count)| count as u64).sum()
     }
 
@@ -140,5 +139,11 @@ impl TaskService<'_> {
             is_masked,
             warnings: Vec::new(),
         })
+    }
+}
+
+impl<'a> From<&'a TaskView> for OwnedTask<'a> {
+    fn from(task: &'a TaskView) -> Self {
+        Self::written(&task.owner, &task.definition)
     }
 }

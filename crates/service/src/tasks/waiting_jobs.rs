@@ -1,25 +1,30 @@
 //! The jobs that wait with an older version of their task: counts them, and gives them the current one.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_domain::base::json::Json;
 use escapement_domain::base::limits::REDEFINED_BYTES_MAX;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::{Execution, Status};
 use escapement_domain::messages::command::Request;
 use escapement_domain::starts::StartSource;
 use escapement_domain::state::ClusterState;
-use escapement_domain::tasks::parameters::by_name;
+use escapement_domain::tasks::parameter_kinds::ParameterKind;
+use escapement_domain::tasks::parameters::{Parameter, by_name};
 use escapement_domain::tasks::state::Task;
+use escapement_executor::ParameterSchema;
+use escapement_formats::json;
 use escapement_formats::json::ValidationError;
+use escapement_task_files::tasks::given_values;
 
 use super::TaskService;
 use super::view::TaskView;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
-use crate::runs::executions::corrections::misfit;
 
 /// Says that `count` jobs keep an older version; `None` if there are none.
 pub(super) fn older_version_warning(count: usize) -> Option<String> {
@@ -142,4 +147,41 @@ impl<'a> TaskService<'a> {
         }
         self.resume_task(caller, id).await
     }
+}
+
+pub(crate) type Values = BTreeMap<String, Json>;
+
+/// Validates some values, and returns them as a start would store them.
+pub(crate) fn validated(
+    declared: &BTreeMap<String, Parameter>,
+    values: Values,
+) -> Result<Values, Vec<ValidationError>> {
+    let text = Json::Object(values).to_string();
+    let node = json::parse(text.as_bytes()).map_err(|error| {
+        vec![ValidationError { pointer: "/parameters".into(), detail: error.to_string() }]
+    })?;
+    Ok(by_name(given_values(declared, node)?.as_ref()))
+}
+
+/// Why a job with these values could not run with these parameters.
+pub(crate) fn misfit(declared: &BTreeMap<String, Parameter>, mut values: Values) -> Option<String> {
+    if let Some(name) = values.keys().find(|name| !declared.contains_key(*name)) {
+        return Some(format!("it has a value for `{name}`, which the task no longer declares"));
+    }
+    let is_lacking = |(name, it): &(&String, &Parameter)| {
+        it.default.is_none() && it.from.is_none() && !values.contains_key(*name)
+    };
+    if let Some((name, _)) = declared.iter().find(is_lacking) {
+        return Some(format!("it has no value for `{name}`, which has no default"));
+    }
+    // A start has checked these, and nobody may give them again.
+    let is_kept = |name: &String, value: &Json| {
+        let is_special = ParameterKind::of(&declared[name]) != ParameterKind::Plain;
+        is_special
+            && ParameterSchema::cached(&declared[name].schema)
+                .is_ok_and(|it| it.check(&value.to_string()).is_ok())
+    };
+    values.retain(|name, value| !is_kept(name, value));
+    let first = validated(declared, values).err()?.into_iter().next()?;
+    Some(format!("its value at `{}` is invalid: {}", first.pointer, first.detail))
 }

@@ -18,12 +18,11 @@ use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 
 use super::{NOW, TestLog, TestNode, TestOutputs, WORKER};
-use crate::admin::shards::StoredFile;
+use crate::context::ports::{GatewayDependencies, StoredFile};
 use crate::context::read_models::{
     HistoryError, LineStream, OutputCursor, OutputLine, OutputPage, OutputQuery, Outputs,
 };
-use crate::workers::agents::gateway::GatewayDependencies;
-use crate::workers::limits::reservations::{ClusterReservations, LocalReservations, Reservation};
+use crate::context::reservations::{ClusterReservations, LocalReservations, Reservation};
 
 #[derive(Clone, Default)]
 pub(super) struct MemoryArtifacts(Arc<Mutex<BTreeMap<ArtifactKey, Vec<u8>>>>);

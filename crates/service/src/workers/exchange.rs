@@ -245,7 +245,7 @@ impl WorkerService<'_> {
     ) -> Result<Option<Completion>, ServiceError> {
         let execution = report.id;
         if caller.principal.limits.as_ref().is_some_and(|limits| limits.restricts_resources()) {
-            self.access_service().reach_work(caller, execution).await?;
+            self.reach_work(caller, execution).await?;
         }
         let mut lacks_output = false;
         if let Some(node) = report.output {

@@ -450,20 +450,20 @@ impl<'a> WorkerService<'a> {
         caller: &Caller,
         execution: ExecutionId,
     ) -> Result<TaskId, ServiceError> {
-        if let Some(task) = self.execution_service().open_task_of(caller, execution) {
+        if let Some(task) = self.open_task_of(caller, execution) {
             return Ok(task);
         }
         self.await_history(Consistency::Linearizable).await?;
-        match self.execution_service().open_task_of(caller, execution) {
+        match self.open_task_of(caller, execution) {
             Some(task) => Ok(task),
-            None => Ok(self.execution_service().find_execution(caller, execution)?.task),
+            None => Ok(self.find_execution(caller, execution)?.task),
         }
     }
 
     /// The error for an execution that is not leased: it does not exist or has ended.
     async fn not_held(self, caller: &Caller, execution: ExecutionId) -> ServiceError {
         match self.await_history(Consistency::Linearizable).await {
-            Ok(_) => match self.execution_service().find_execution(caller, execution) {
+            Ok(_) => match self.find_execution(caller, execution) {
                 Ok(_) => Rejection::StaleLease.into(),
                 Err(error) => error,
             },

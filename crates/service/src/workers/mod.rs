@@ -1,7 +1,6 @@
-//! Workers, and the leases and callbacks of external ones.
+//! Workers, and the leases of external ones.
 
 pub mod agents;
-pub mod callbacks;
 pub mod exchange;
 mod hand_backs;
 pub mod id_tokens;
@@ -12,6 +11,6 @@ pub mod output;
 pub mod service;
 
 crate::context::feature::feature_service! {
-    /// Workers, and the leases and callbacks of external ones.
+    /// Workers, and the leases of external ones.
     WorkerService, worker_service
 }

@@ -98,7 +98,7 @@ impl<'a> WorkerService<'a> {
         caller.may(Permission::Work)?;
         // A lagging node could miss the lease, or that the output has moved to another node.
         self.await_history(Consistency::Linearizable).await?;
-        let row = self.execution_service().find_execution(caller, execution)?;
+        let row = self.find_execution(caller, execution)?;
         let is_held = |attempt: &&AttemptRow| {
             attempt.token == report.lease_token
                 && attempt.outcome.is_none()

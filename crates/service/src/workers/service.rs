@@ -7,11 +7,11 @@ use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
 use escapement_domain::executions::state::Holder;
 use escapement_domain::messages::command::Programs;
-use escapement_domain::placement::Condition;
 use escapement_security::Permission;
 
 use super::WorkerService;
 use crate::context::caller::Caller;
+use crate::context::cluster::{NodeWork, WorkerState};
 use crate::context::error::ServiceError;
 
 /// Maximum executions listed per worker.
@@ -49,50 +49,6 @@ pub struct ExternalWorkerView {
     pub running: usize,
     /// Those executions, each with its task.
     pub holds: Vec<(ExecutionId, TaskId)>,
-}
-
-/// Whether a worker accepts new work.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WorkerState {
-    /// It accepts new work.
-    Ready,
-    /// It only finishes its current attempts.
-    Draining,
-    /// It is gone, and its attempts are being reclaimed.
-    Lost,
-}
-
-impl WorkerState {
-    /// The name that the API uses.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Ready => "ready",
-            Self::Draining => "draining",
-            Self::Lost => "lost",
-        }
-    }
-}
-
-impl From<Condition> for WorkerState {
-    fn from(condition: Condition) -> Self {
-        match condition {
-            Condition::Ready => Self::Ready,
-            Condition::Draining => Self::Draining,
-            Condition::Lost => Self::Lost,
-        }
-    }
-}
-
-/// A node's status as a worker.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct NodeWork {
-    /// The state of its latest incarnation; `None` if it has no worker.
-    pub state: Option<WorkerState>,
-    /// Its running attempts.
-    pub running: usize,
-    /// Whether an operator drained it.
-    pub drained: bool,
 }
 
 impl<'a> WorkerService<'a> {
@@ -177,13 +133,6 @@ impl<'a> WorkerService<'a> {
                 work.entry(*node).or_default().drained = true;
             }
             work
-        })
-    }
-
-    /// The number of workers that accept new work.
-    pub(crate) fn workers_ready(self) -> usize {
-        self.deps.machine.read(|replica| {
-            replica.workers().values().filter(|worker| worker.condition == Condition::Ready).count()
         })
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use escapement_domain::messages::record::Hash;
 use escapement_service::Service;
-use escapement_service::admin::shards::{ShardLink, ShardSettings};
+use escapement_service::context::shard_link::{ShardLink, ShardSettings};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use escapement_domain::base::identifier::NodeId;
-use escapement_service::admin::shards::ShardLink;
+use escapement_service::context::shard_link::ShardLink;
 use futures::future::join_all;
 use tokio::sync::Notify;
 use tokio::task::spawn_local;

@@ -8,7 +8,8 @@ use std::time::Duration;
 use escapement_domain::base::identifier::{NodeId, TenantId};
 use escapement_domain::tenants::shard::Location;
 use escapement_service::Service;
-use escapement_service::admin::shards::{RequestEffects, Stay};
+use escapement_service::admin::shards::Stay;
+use escapement_service::context::effects::RequestEffects;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 

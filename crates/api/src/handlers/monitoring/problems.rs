@@ -31,7 +31,7 @@ fn position(problem: &problems::Problem) -> String {
 
 fn open_problem(call: &Call, caller: &Caller, problem: problems::Problem) -> OpenProblem {
     let named = |task: &TaskId| {
-        let name = call.service.access_service().visible_name(caller, *task)?;
+        let name = call.service.visible_name(caller, *task)?;
         Some(AffectedTask { id: task.to_string(), name })
     };
     let remedy = |it: problems::Remedy| ProblemRemedy { purpose: it.purpose.into(), command: it.command };

@@ -191,7 +191,7 @@ pub(crate) async fn export(call: Call) -> HandlerResult {
 pub async fn respond_with_report(call: &Call, caller: &Caller) -> HandlerResult {
     let row = call.service.execution_service().execution(caller, call.execution()?).await?;
     let tests = call.service.test_result_service().execution_tests(caller, row.id).await?;
-    let name = call.service.access_service().visible_name(caller, row.task).unwrap_or_default();
+    let name = call.service.visible_name(caller, row.task).unwrap_or_default();
 
     let service = call.service.test_result_service();
     let names = service.remarks(caller, &row).await?.run.map(|run| run.quarantined).unwrap_or_default();

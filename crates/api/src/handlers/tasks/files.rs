@@ -4,8 +4,8 @@ use actix_web::HttpResponse;
 use actix_web::web::Payload;
 use escapement_domain::tasks::parameter_kinds::FILE_BYTES_MAX;
 use escapement_responses::tasks::uploaded_file::UploadedFile;
+use escapement_service::context::reservations::UploadSize;
 use escapement_service::tasks::uploads::file_too_large;
-use escapement_service::workers::limits::reservations::UploadSize;
 
 use super::by_name;
 use crate::openapi::parameters::TaskInPath;

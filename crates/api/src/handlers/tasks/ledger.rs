@@ -172,7 +172,7 @@ async fn evidence(call: &Call, caller: &Caller) -> Result<Evidence, Problem> {
 }
 
 pub(crate) fn item(call: &Call, caller: &Caller, task: TaskId, entry: &Entry) -> LedgerItem {
-    let name = call.service.access_service().visible_name(caller, task).unwrap_or_else(|| task.to_string());
+    let name = call.service.visible_name(caller, task).unwrap_or_else(|| task.to_string());
     LedgerItem::of(task, &name, entry, call.service.ledger_service().reason(caller, entry))
 }
 

@@ -26,7 +26,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     parameters.finish()?;
 
     let tasks = call.service.task_service().owned_by(&caller, &owner).await?;
-    let name = |task| call.service.access_service().visible_name(&caller, task).unwrap_or_default();
+    let name = |task| call.service.visible_name(&caller, task).unwrap_or_default();
     let listed = page.of(tasks, ToString::to_string);
     Ok(HttpResponse::Ok().json(listed.map(|task| OwnedTask { id: task.to_string(), name: name(task) })))
 }

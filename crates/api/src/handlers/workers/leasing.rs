@@ -121,7 +121,7 @@ pub(crate) async fn heartbeat(report: Report, body: Content) -> HandlerResult {
         }
         Some(token) => {
             input::heartbeat(node).map_err(Problem::invalid)?;
-            call.service.worker_service().target_lives(id, token).await?
+            call.service.callback_service().target_lives(id, token).await?
         }
     };
     Ok(HttpResponse::Ok().json(RenewedLease::from(renewal)))
@@ -151,7 +151,7 @@ pub(crate) async fn progress(report: Report, body: Content) -> HandlerResult {
         Some(token) => {
             let (_, reported) = input::progress(node).map_err(Problem::invalid)?;
             call.service
-                .worker_service()
+                .callback_service()
                 .target_progresses(call.correlation_id(), id, token, reported)
                 .await?
         }
@@ -217,7 +217,7 @@ pub(crate) async fn complete(report: Report, body: Content) -> HandlerResult {
                 return Err(Problem::invalid(vec![ValidationError { pointer: "/outcome".into(), detail }]));
             }
             call.service
-                .worker_service()
+                .callback_service()
                 .target_completes(call.correlation_id(), id, token, outcome, None)
                 .await?
         }

@@ -10,8 +10,8 @@ use escapement_domain::base::limits::PARAMETERS_MAX;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::tasks::parameter_kinds::FILE_BYTES_MAX;
 use escapement_service::ServiceError;
+use escapement_service::context::reservations::UploadSize;
 use escapement_service::tasks::uploads::IncomingFile;
-use escapement_service::workers::limits::reservations::UploadSize;
 use sha2::{Digest as _, Sha256};
 
 use super::KEY_FIELD;

@@ -80,7 +80,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     // Make a linearizable read first, and only then consult local state.
     read(&visitor, &visitor.caller, 0, 0).await?;
     let local = Caller { consistency: Consistency::Local, ..visitor.caller.clone() };
-    visitor.call.service.audit_service().note_read(&visitor.caller, visitor.caller.tenant(), "events");
+    visitor.call.service.note_read(&visitor.caller, visitor.caller.tenant(), "events");
     let last = visitor.call.service.audit_service().last_event(visitor.caller.tenant());
     let mut end = before.unwrap_or(last + 1).min(last + 1);
     if let Some(from) = filter.end {
@@ -154,7 +154,7 @@ pub(crate) async fn csv(visitor: Visitor) -> Page {
     parameters.finish()?;
     let service = visitor.call.service.clone();
     let caller = visitor.caller;
-    service.audit_service().note_read(&caller, caller.tenant(), "events");
+    service.note_read(&caller, caller.tenant(), "events");
     let read = move |after: u64| {
         let service = service.clone();
         let caller = caller.clone();

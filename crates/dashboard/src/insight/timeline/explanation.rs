@@ -30,10 +30,7 @@ impl OccurrenceExplanation {
         let explained = service.schedule_service().explain(caller, task, Some(at), 0).await?.instant;
         Ok(explained.map(|explained| Self {
             task,
-            name: service
-                .access_service()
-                .visible_name(caller, task)
-                .unwrap_or_else(|| "A deleted task".into()),
+            name: service.visible_name(caller, task).unwrap_or_else(|| "A deleted task".into()),
             at: visitor.zone.day(at),
             explanation: visitor.zone.localize(&explained.explanation),
             run: explained.execution.map(|run| run.id.to_string()),

@@ -261,7 +261,7 @@ fn caption(what: &str, shown: usize, all: usize) -> String {
 
 /// Labels a lane with its task's name, if the task still exists.
 fn named(visitor: &Visitor, lane: Lane) -> Lane {
-    let name = |task| visitor.call.service.access_service().visible_name(&visitor.caller, task);
+    let name = |task| visitor.call.service.visible_name(&visitor.caller, task);
     Lane { name: lane.name.parse().ok().and_then(name).unwrap_or(lane.name), ..lane }
 }
 
@@ -296,7 +296,7 @@ fn by_worker<'r>(
 ) -> Vec<(Lane, Vec<Bar<'r>>)> {
     let mut workers: BTreeMap<String, Vec<Bar<'r>>> = BTreeMap::new();
     for row in rows {
-        let name = visitor.call.service.access_service().visible_name(&visitor.caller, row.task);
+        let name = visitor.call.service.visible_name(&visitor.caller, row.task);
         for attempt in &row.attempts {
             let begin = attempt.started_at;
             workers.entry(attempt.worker.to_string()).or_default().push(Bar {

@@ -34,8 +34,7 @@ impl PingScope {
         }
         let task = call.task()?;
         call.service.monitor_service().pingable(caller, task).await?;
-        let name =
-            call.service.access_service().visible_name(caller, task).ok_or(ServiceError::NoSuchTask)?;
+        let name = call.service.visible_name(caller, task).ok_or(ServiceError::NoSuchTask)?;
         Ok(Self { task: Some(task), name, noun: "URL", page: format!("/tasks/{task}/ping") })
     }
 

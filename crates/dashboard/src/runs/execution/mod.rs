@@ -233,7 +233,7 @@ pub(crate) fn item_name(row: &ExecutionRow) -> Option<String> {
 
 /// The name of an execution's task, followed by its number or the name of its step.
 pub(crate) fn full_name(visitor: &Visitor, row: &ExecutionRow) -> String {
-    let task = visitor.call.service.access_service().visible_name(&visitor.caller, row.task);
+    let task = visitor.call.service.visible_name(&visitor.caller, row.task);
     let step = step_heading(row).map(|step| format!(" / {step}"));
     let step = step.or(row.number.map(|number| format!(" #{number}"))).unwrap_or_default();
     format!("{}{step}", task.as_deref().unwrap_or(DELETED_TASK))
@@ -310,7 +310,7 @@ fn cells(service: &Service, caller: &Caller, run: &ExecutionRow) -> Vec<String> 
     vec![
         run.id.to_string(),
         run.task.to_string(),
-        optional_cell(service.access_service().visible_name(caller, run.task)),
+        optional_cell(service.visible_name(caller, run.task)),
         run.status.name().to_owned(),
         run.scheduled_at.to_string(),
         optional_cell(run.started_at),

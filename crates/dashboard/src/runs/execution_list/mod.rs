@@ -67,7 +67,7 @@ pub(crate) struct ListedExecution {
 
 /// The name of a task, or its id if it may be hidden from the user.
 pub(crate) fn task_name(visitor: &Visitor, id: TaskId) -> String {
-    let name = visitor.call.service.access_service().visible_name(&visitor.caller, id);
+    let name = visitor.call.service.visible_name(&visitor.caller, id);
     let deleted = || visitor.call.service.task_service().visible_name_of_deleted(&visitor.caller, id);
     name.or_else(|| Some(format!("{} (deleted)", deleted()?))).unwrap_or_else(|| {
         if visitor.caller.has_only_grants() { id.to_string() } else { "Deleted task".into() }

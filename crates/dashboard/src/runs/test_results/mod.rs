@@ -66,7 +66,7 @@ struct CaseRow {
 
 impl TestsPage {
     fn new(visitor: &Visitor, task: TaskId, headline: String, problems: Vec<String>) -> Self {
-        let name = visitor.call.service.access_service().visible_name(&visitor.caller, task);
+        let name = visitor.call.service.visible_name(&visitor.caller, task);
         Self {
             frame: Frame::new("Tasks", name.unwrap_or_else(|| "A deleted task".into()), visitor),
             task,

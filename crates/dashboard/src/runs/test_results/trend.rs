@@ -269,7 +269,7 @@ pub(super) async fn show(
         return Ok(crate::context::csv::file("tests")
             .body(service.compute(caller, move || as_csv(&trend, only)).await));
     }
-    let name = service.access_service().visible_name(caller, task).unwrap_or_else(|| DELETED_TASK.into());
+    let name = service.visible_name(caller, task).unwrap_or_else(|| DELETED_TASK.into());
     let latest = trend.runs.iter().rfind(|run| run.counts.is_some());
     let mut retry = None;
     let mut may_operate = false;

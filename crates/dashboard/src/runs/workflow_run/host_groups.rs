@@ -144,7 +144,7 @@ impl HostGroups {
         let group = |rows: &Vec<&Arc<ExecutionRow>>| {
             let last_line = outputs.get(&rows[0].id).and_then(|lines| lines.last());
             if last_line.is_some() {
-                service.audit_service().note_execution_read(caller, rows[0], false);
+                service.note_execution_read(caller, rows[0], false);
             }
             let last_line =
                 last_line.into_iter().flat_map(|line| pieces(line)).map(|piece| piece.text).collect();

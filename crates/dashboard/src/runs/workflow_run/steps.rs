@@ -5,9 +5,9 @@ use escapement_api::request::Parameters;
 use escapement_domain::base::timestamp::Span;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_responses::workflows::steps::host_reason;
+use escapement_service::context::error::RecordedDecision;
 use escapement_service::context::read_models::ExecutionRow;
 use escapement_service::runs::executions::causes::error_of;
-use escapement_service::runs::workflows::approvals::RecordedDecision;
 use escapement_service::runs::workflows::steps::WorkflowStep;
 
 use super::Run;

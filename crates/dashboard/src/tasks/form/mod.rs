@@ -183,7 +183,7 @@ impl<'a> Editor<'a> {
         let original = self.original_document();
         for id in original["trigger"]["tasks"].as_array().into_iter().flatten().filter_map(Value::as_str) {
             if let Ok(task) = id.parse()
-                && let Some(name) = service.access_service().visible_name(&self.visitor.caller, task)
+                && let Some(name) = service.visible_name(&self.visitor.caller, task)
                 && !task_names.values().any(|known| *known == name)
             {
                 task_names.insert(id.into(), name);

@@ -101,7 +101,7 @@ pub(crate) async fn list(visitor: Visitor) -> Page {
     let mut rows = Vec::new();
     for &id in tasks.iter().take(ROWS_MAX) {
         if let Some(summary) = service.timer_service().summary(&visitor.caller, id)?
-            && let Some(name) = service.access_service().visible_name(&visitor.caller, id)
+            && let Some(name) = service.visible_name(&visitor.caller, id)
         {
             let due = summary.next_at.map(|at| visitor.zone.relative(service.now(), at));
             rows.push(TimerTaskRow { id, name, summary, due });

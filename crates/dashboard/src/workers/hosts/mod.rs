@@ -113,7 +113,7 @@ impl HostRow {
         let service = &visitor.call.service;
         let agent = &view.agent;
         let attempt = |attempt: &AgentAttemptView| {
-            let name = service.access_service().visible_name(&visitor.caller, attempt.task);
+            let name = service.visible_name(&visitor.caller, attempt.task);
             let name = name.unwrap_or_else(|| "A deleted task".into());
             (format!("/executions/{}", attempt.execution), name, attempt.is_unreachable)
         };

@@ -91,15 +91,15 @@ fn a_task_that_is_called_or_awaited_stays_hidden() {
 #[test]
 fn a_report_stays_within_its_owners_labels_whoever_edits_it() {
     let admin = Client::start();
-    let access = admin.node().service.access_service();
+    let tasks = admin.node().service.task_service();
     for owner in editors(&admin) {
         let name = unique("weekly");
         let report = of_qa(&name, json!({ "action": { "type": "builtin", "operation": "report" } }));
         let task = owner.create_id(&report);
         let assert_confined = || {
             attempt(&admin, &task, |order| {
-                access.authorize_builtin(order, &CustomRoles::default()).expect("allowed");
-                let principal = access.report_principal(order.execution, &Value::Null).expect("allowed");
+                tasks.authorize_builtin(order, &CustomRoles::default()).expect("allowed");
+                let principal = tasks.report_principal(order.execution, &Value::Null).expect("allowed");
                 assert_eq!(principal.limits.expect("confined").labels, ["team=qa".into()]);
             })
         };

@@ -7,7 +7,7 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::TaskId;
 use escapement_domain::base::limits::API_KEY_USE_RECORD_INTERVAL;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_domain::base::timestamp::Span;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
@@ -22,6 +22,7 @@ use super::AccessService;
 use super::input::api_key_name;
 use crate::context::caller::{Caller, Consistency};
 use crate::context::error::ServiceError;
+use crate::context::principals::ApiKeyView;
 
 /// The tasks that the refusal of a revocation names.
 const TASKS_NAMED_MAX: usize = 20;
@@ -55,52 +56,6 @@ pub enum OwnedTasks {
     Refuse,
     /// They stop.
     Stop,
-}
-
-/// A key's metadata.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ApiKeyView {
-    /// Its name.
-    pub name: Arc<str>,
-    /// The names of its roles.
-    pub roles: Vec<Arc<str>>,
-    /// When it was created.
-    pub created_at: Timestamp,
-    /// Who created it.
-    pub created_by: Arc<str>,
-    /// When it expires.
-    pub expires_at: Option<Timestamp>,
-    /// When it was last used, to the hour.
-    pub last_used_at: Option<Timestamp>,
-    /// What it is limited to.
-    pub limits: KeyLimits,
-    /// When it was last rotated, and by whom.
-    pub rotation: Option<(Timestamp, Arc<str>)>,
-    /// When the last of the secrets ends that its latest rotation has left valid.
-    pub overlap_until: Option<Timestamp>,
-    /// Whether it is suspended after a restore or an import.
-    pub is_unconfirmed: bool,
-    /// The disabled users with whom it is suspended.
-    pub suspended_with: Vec<Arc<str>>,
-}
-
-impl From<&StoredApiKey> for ApiKeyView {
-    fn from(stored: &StoredApiKey) -> Self {
-        let StoredApiKey { key, created_at, created_by, used_at, rotation, suspensions } = stored;
-        Self {
-            name: key.name.clone(),
-            roles: key.roles.clone(),
-            created_at: *created_at,
-            created_by: created_by.clone(),
-            expires_at: key.expires_at,
-            last_used_at: *used_at,
-            limits: key.limits.clone(),
-            rotation: rotation.as_ref().map(|rotation| (rotation.at, rotation.by.clone())),
-            overlap_until: rotation.iter().flat_map(|rotation| &rotation.replaced).map(|it| it.until).max(),
-            is_unconfirmed: suspensions.contains(&Suspension::Restore),
-            suspended_with: suspensions.iter().filter_map(Suspension::user).cloned().collect(),
-        }
-    }
 }
 
 /// The error for a client whose key is suspended.
@@ -150,7 +105,8 @@ impl<'a> AccessService<'a> {
         api_key_name(&input.name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
         self.await_readable(Consistency::Linearizable).await?;
         self.may_name_key(caller, &input.name, "choose another name")?;
-        let unvouched = input.roles.iter().filter(|role| !self.vouches_for(caller, role.name()));
+        let unvouched =
+            input.roles.iter().filter(|role| !self.workflow_service().vouches_for(caller, role.name()));
         let unvouched_roles = unvouched.map(|role| role.name().into()).collect();
         let text = ApiKeyText::fresh(self.entropy());
         let key = ApiKey {
@@ -235,7 +191,7 @@ impl<'a> AccessService<'a> {
 
         let counts_for_approvals = |role: &&str| key.unvouched_roles.iter().all(|name| **name != **role);
         let mut vouched = roles.iter().map(Role::name).filter(counts_for_approvals);
-        if let Some(role) = vouched.find(|role| !self.vouches_for(caller, role)) {
+        if let Some(role) = vouched.find(|role| !self.workflow_service().vouches_for(caller, role)) {
             let reason =
                 format!("the key can approve as `{role}`: ask somebody who has that role to rotate it");
             return Err(ServiceError::Forbidden { reason });

@@ -13,7 +13,7 @@ use escapement_domain::tenants::grant::{GROUP_SUBJECT, Grant, StoredGrant};
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityRequest};
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::grants::{GrantedRole, TASK_PERMISSIONS};
-use escapement_security::{CustomRoles, Keys, Permission, Principal, Role, SUBJECT_BYTES_MAX};
+use escapement_security::{CustomRoles, Keys, Permission, SUBJECT_BYTES_MAX};
 use escapement_task_files::tasks::{check_name, labels};
 use utoipa::ToSchema;
 
@@ -91,7 +91,7 @@ impl<'a> AccessService<'a> {
         let is_withheld = |grant: &Grant| {
             grant.subject.strip_prefix(API_KEY_SUBJECT) == Some(name)
                 && (GrantedRole::of(grant, &custom).is_ok_and(|granted| may_give(caller, &granted).is_err())
-                    || (grant.is_vouched && !self.vouches_for(caller, &grant.role)))
+                    || (grant.is_vouched && !self.workflow_service().vouches_for(caller, &grant.role)))
         };
         match self.stored_grants(caller.tenant()).into_iter().find(|(_, stored)| is_withheld(&stored.grant)) {
             Some((grant, _)) => Err(ServiceError::Forbidden {
@@ -144,7 +144,7 @@ impl<'a> AccessService<'a> {
         if self.deps.machine.read(is_limited) {
             return Err(invalid("/subject", "this API key is limited to labels or queues, which a grant cannot widen; create a key with `--no-role`".into()));
         }
-        grant.is_vouched = self.vouches_for(caller, &grant.role);
+        grant.is_vouched = self.workflow_service().vouches_for(caller, &grant.role);
         let is_new = self.grants(caller).await?.iter().all(|(other, _)| **other != *name);
         let request = SecurityRequest::PutGrant { name: name.into(), grant, since: Since };
         self.execute(caller, Intent::Shared(Request::Security(request))).await?;
@@ -173,17 +173,6 @@ impl<'a> AccessService<'a> {
         caller.may(Permission::ManageTokens)?;
         let request = SecurityRequest::RevokeGrant { name: name.into(), since: Since };
         self.execute(caller, Intent::Shared(Request::Security(request))).await.map(drop)
-    }
-
-    /// Adds the roles that are granted to a principal and its groups. A role that is no longer configured gives nothing.
-    pub fn add_grants(self, principal: &mut Principal, groups: &[String], custom: impl Fn() -> CustomRoles) {
-        let granted = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(&principal.tenant);
-            let all = tenant.into_iter().flat_map(|tenant| replica.security().grants_of(tenant));
-            let own = all.filter(|(_, stored)| stored.grant.is_for(&principal.subject, groups));
-            own.filter_map(|(_, stored)| GrantedRole::of(&stored.grant, &custom()).ok()).collect::<Vec<_>>()
-        });
-        principal.roles.extend(granted.into_iter().map(|granted| Role::Granted(Arc::new(granted))));
     }
 
     /// A tenant's grants in this node's state. The caller checks permissions.

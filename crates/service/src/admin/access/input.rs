@@ -141,14 +141,6 @@ request_body! {
     }
 }
 
-/// Validates the name of a secret.
-///
-/// # Errors
-/// A validation error that says what is allowed.
-pub fn secret_name(name: &str) -> Result<(), ValidationError> {
-    check_name("a secret", name)
-}
-
 /// Validates the name of an API key.
 ///
 /// # Errors

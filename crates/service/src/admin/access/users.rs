@@ -14,7 +14,7 @@ use escapement_domain::messages::command::Request;
 use escapement_domain::tenants::rules::security::DisabledUser;
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityRequest};
 use escapement_formats::json::ValidationError;
-use escapement_security::{Permission, Principal, TokenError};
+use escapement_security::Permission;
 
 use super::AccessService;
 use crate::context::caller::Caller;
@@ -106,21 +106,5 @@ impl<'a> AccessService<'a> {
             };
             users.map(view).collect()
         }))
-    }
-
-    /// Checks that a verified token is still accepted; `id` is its `jti`.
-    ///
-    /// # Errors
-    /// [`TokenError`] if it was revoked or its subject is disabled.
-    pub fn check_not_revoked(self, principal: &Principal, id: Option<&str>) -> Result<(), TokenError> {
-        self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(&principal.tenant) else { return Ok(()) };
-            let security = replica.security();
-            if id.is_some_and(|id| security.is_revoked(tenant, id)) {
-                return Err(TokenError::Revoked);
-            }
-            let is_disabled = security.is_disabled(tenant, &principal.subject.as_str().into());
-            if is_disabled { Err(TokenError::Disabled) } else { Ok(()) }
-        })
     }
 }

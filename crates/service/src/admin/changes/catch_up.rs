@@ -77,7 +77,7 @@ impl<'a> ChangeService<'a> {
             as_of,
             values: BackfillValues::default(),
         };
-        caller.may_start(StartSource::CatchUp, &self.task_service().require_task(&caller, task).await?)?;
+        caller.may_start(StartSource::CatchUp, &self.require_task(&caller, task).await?)?;
         self.execute(&caller, Intent::OfTask(task, request.into())).await.map(drop)
     }
 }

@@ -324,33 +324,6 @@ impl<'a> ChangeService<'a> {
         Ok(records)
     }
 
-    /// The sequence up to which the events are those of a deleted tenant with the same name.
-    fn deleted_through(self, tenant: TenantId) -> u64 {
-        self.deps.machine.read(|replica| replica.deletions().get(&tenant).map_or(0, |it| it.sequence))
-    }
-
-    /// Visits the records with a mark in a range of sequences.
-    pub(crate) fn each_marked(
-        self,
-        tenant: TenantId,
-        mark: &Mark,
-        range: Range<u64>,
-        is_newest_first: bool,
-        visit: &mut dyn FnMut(Record) -> Result<ControlFlow<()>, ServiceError>,
-    ) -> Result<(), ServiceError> {
-        let mut rest = Some(range.start.max(self.deleted_through(tenant) + 1)..range.end);
-        while let Some(range) = rest {
-            let page = self.deps.read_models.marked(tenant, mark, range, is_newest_first)?;
-            for record in page.records {
-                if visit(record)?.is_break() {
-                    return Ok(());
-                }
-            }
-            rest = page.rest;
-        }
-        Ok(())
-    }
-
     /// The record of the hold that a task was under just before a sequence.
     pub(super) fn hold_before(
         self,
@@ -362,22 +335,6 @@ impl<'a> ChangeService<'a> {
         self.each_marked(tenant, &Mark::Hold(Subject::Task(task)), 0..before, true, &mut |record| {
             found = Some(record).filter(|record| record.event.start_event().is_some());
             Ok(ControlFlow::Break(()))
-        })?;
-        Ok(found)
-    }
-
-    /// The latest event of a change of a subject that passes a test, before a sequence.
-    pub(crate) fn latest_change_of(
-        self,
-        tenant: TenantId,
-        subject: Subject,
-        before: u64,
-        test: fn(&Event) -> bool,
-    ) -> Result<Option<Record>, ServiceError> {
-        let mut found = None;
-        self.each_marked(tenant, &Mark::ChangeOf(subject), 0..before, true, &mut |record| {
-            found = Some(record).filter(|record| test(&record.event));
-            Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         Ok(found)
     }

@@ -15,7 +15,7 @@ use escapement_domain::tasks::state::Stream;
 
 use super::{ChangeService, LoggedChange};
 use crate::context::error::ServiceError;
-use crate::insight::audit::events::first_position;
+use crate::context::lookups::first_position;
 
 /// The events that one search for suppressed occurrences reads.
 pub(super) const EVENTS_MAX: usize = 1_000_000;

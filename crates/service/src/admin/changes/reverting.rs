@@ -215,7 +215,7 @@ impl<'a> ChangeService<'a> {
                 self.task_change(caller, (tenant, id), reversal, &place, &names).await?,
             ));
         }
-        self.date_service().check_changes(caller, &items)?;
+        self.task_service().check_date_changes(caller, &items)?;
         let items = self.deps.machine.read(|replica| ordered(items, replica, caller));
         Ok(TaskChangeRequests {
             items: items.map_err(|cycle| ServiceError::Invalid { faults: vec![cycle] })?,
@@ -241,7 +241,7 @@ impl<'a> ChangeService<'a> {
                 lineage.is_held |= deleted.lineage.is_held;
                 (stand_in((tenant, id), deleted, &lineage)?, Some(lineage))
             }
-            _ => (self.task_service().require_task(caller, id).await?, None),
+            _ => (self.require_task(caller, id).await?, None),
         };
         caller.may_change_task(&task)?;
         let version = current.map_or(0, |current| current.lineage.version);

@@ -234,7 +234,7 @@ impl<'a> ChangeService<'a> {
             Subject::Hook(_) => caller.may(Permission::ManageHooks),
             Subject::Grant(_) => caller.may(Permission::ManageTokens),
             Subject::Secret(_) => caller.may(Permission::ManageSecrets),
-            Subject::Exemption(task, ..) => match self.task_service().find_task(caller.tenant(), *task) {
+            Subject::Exemption(task, ..) => match self.find_task(caller.tenant(), *task) {
                 Some(task) => caller.may_operate_task(&task),
                 None => {
                     notes.push(format!("{label} is left as it is: its task has been deleted since"));

@@ -9,8 +9,8 @@ use escapement_task_files::tasks::definition_json;
 use serde_json::{Value, json};
 
 use super::{ChangePart, ChangeService};
-use crate::admin::access::task_rights::OwnedTask;
 use crate::context::caller::Caller;
+use crate::context::task_rights::OwnedTask;
 use crate::monitoring::alerts::AlertRule;
 use crate::monitoring::notifications;
 use crate::monitoring::notifications::input::{Escalation, TaskScope};
@@ -40,7 +40,7 @@ impl ChangeService<'_> {
     #[must_use]
     pub fn name_of(self, caller: &Caller, part: &ChangePart) -> String {
         if let Subject::Exemption(task, target, _) = &part.subject
-            && let Some(task) = self.access_service().visible_name(caller, *task)
+            && let Some(task) = self.visible_name(caller, *task)
         {
             return format!("{task}/{target}");
         }
@@ -53,7 +53,7 @@ impl ChangeService<'_> {
             .find_map(|it| Some(it.task()?.definition.header().ok()?.task_name()));
         saved
             .map(|name| caller.name_in_log(&name).to_owned())
-            .or_else(|| self.access_service().visible_name(caller, id))
+            .or_else(|| self.visible_name(caller, id))
             .unwrap_or_else(|| id.to_string())
     }
 
@@ -88,10 +88,8 @@ impl ChangeService<'_> {
         Some(match (subject, saved) {
             (Subject::Task(id), Saved::Task(task)) => {
                 let mut definition = task.definition.open_definition().ok()?;
-                let owner = self
-                    .task_service()
-                    .find_task(caller.tenant(), *id)
-                    .map_or(task.lineage.owner.clone(), |it| it.owner);
+                let owner =
+                    self.find_task(caller.tenant(), *id).map_or(task.lineage.owner.clone(), |it| it.owner);
                 if caller.may_change_task(OwnedTask::written(&owner, &definition)).is_err() {
                     conceal(&mut definition);
                 }

@@ -9,10 +9,10 @@ use escapement_domain::tenants::activity::ActivityKind;
 use escapement_security::Permission;
 
 use super::ClusterService;
-use crate::admin::shards::attempt_files::{files_for_backup, uploads_for_backup};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::{EventQuery, HistoryError, ReadModels};
+use crate::runs::attempt_files::{files_for_backup, uploads_for_backup};
 
 /// Records read per batch while a backup is written.
 const RECORDS_PER_BATCH: usize = 4_096;
@@ -70,7 +70,7 @@ impl<'a> ClusterService<'a> {
         let log_index = contents.manifest().log_index;
         self.await_folded(log_index).await?;
         tracing::info!(log_index, by = caller.principal.subject, "backup started");
-        self.audit_service().note_cluster_activity(caller, ActivityKind::BackupTaken { log_index });
+        self.note_cluster_activity(caller, ActivityKind::BackupTaken { log_index });
         Ok(contents)
     }
 }

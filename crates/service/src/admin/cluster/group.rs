@@ -6,7 +6,7 @@ use escapement_raft::{Address, ChangeError, Group, Role};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use super::service::{Cluster, ClusterError, ClusterStatus, NodeStatus};
+use crate::context::cluster::{Cluster, ClusterError, ClusterStatus, NodeStatus};
 
 impl Cluster for Group {
     fn status(&self) -> BoxFuture<'static, ClusterStatus> {

@@ -4,6 +4,8 @@ pub mod backup;
 pub mod configuration;
 pub mod group;
 pub mod input;
+pub mod key_rotation;
+pub mod master_keys;
 pub(crate) mod removal;
 pub mod service;
 

@@ -13,10 +13,10 @@ use escapement_domain::state::ClusterState;
 use escapement_security::Permission;
 
 use super::ClusterService;
-use super::service::ClusterError;
-use crate::admin::shards::{Handover, SweepCursor};
 use crate::context::caller::Caller;
+use crate::context::cluster::ClusterError;
 use crate::context::error::ServiceError;
+use crate::runs::attempt_files::{Handover, SweepCursor};
 
 /// How long a removal waits for the node's attempts. Those that take longer are killed.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ impl<'a> ClusterService<'a> {
         let members = self.deps.cluster.members().into_iter().zip(self.deps.cluster.apis());
         let api = members.into_iter().find(|(id, _)| *id == node).ok_or(ClusterError::UnknownNode(node))?.1;
 
-        let part = self.shard_service().hand_over_files(node, from, HANDOVER_PART).await;
+        let part = self.attempt_file_service().hand_over_files(node, from, HANDOVER_PART).await;
         let mut part = part.map_err(|reason| handover_failed(node, &reason))?;
         if part.next.is_none() && self.deps.cluster.apis().len() > 1 {
             part.warnings.extend(self.agent_service().stranded_without(&api).await);
@@ -88,7 +88,7 @@ impl<'a> ClusterService<'a> {
             let _ = tokio::time::timeout(FINISH_TIMEOUT, idle).await;
         }
         let handover =
-            self.shard_service().hand_over_files(node, SweepCursor::default(), LAST_HANDOVER).await;
+            self.attempt_file_service().hand_over_files(node, SweepCursor::default(), LAST_HANDOVER).await;
         let removed = match handover {
             Ok(_) => self.deps.cluster.remove_node(node).await,
             Err(reason) => Err(handover_failed(node, &reason)),

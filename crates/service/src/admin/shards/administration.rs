@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
-use escapement_domain::messages::command::Idempotency;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::tenants::shard::{Location, ShardRejection};
 use escapement_formats::json::{Node, ValidationError, read, request_body, shown};
@@ -16,11 +15,12 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::ShardService;
-use super::link::{LinkError, LinkRequest, shard_caller};
+use super::link::shard_caller;
 use super::moves::{MovePhase, MoveView};
 use super::routing::unreachable;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
+use crate::context::shard_messages::{AdminRequest, LinkError, LinkRequest, Operation};
 
 /// The length of a shard's name or URL.
 const TARGET_BYTES_MAX: usize = 2_048;
@@ -72,29 +72,6 @@ impl MoveReport {
             _ => &self.shard,
         }
     }
-}
-
-/// An operation that concerns only the shard that serves it. New variants go at the end.
-#[derive(Debug, Serialize, Deserialize)]
-enum Operation {
-    View,
-    Start(Arc<str>),
-    Abort,
-    AbandonSource,
-    Delete(Option<Idempotency>),
-    DeleteCopies,
-    Force,
-    /// The view's `problem` is the warning about tasks that choose nodes.
-    FindNodeBound,
-}
-
-/// An administrator's operation on its way to another shard.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct AdminRequest {
-    subject: String,
-    correlation_id: Arc<str>,
-    tenant: Arc<str>,
-    operation: Operation,
 }
 
 /// The errors that keep their meaning across the link.
@@ -326,7 +303,7 @@ impl<'a> ShardService<'a> {
                 tenant: tenant.into(),
                 operation,
             };
-            match self.call(shard, &LinkRequest::Admin(Box::new(request))).await {
+            match self.call_shard(shard, &LinkRequest::Admin(Box::new(request))).await {
                 Ok(Ok(view)) => Ok(view),
                 Ok(Err(AdminError::NoSuchTenant)) => Err(ServiceError::NoSuchTenant),
                 Ok(Err(AdminError::Rejected(rejection))) => Err(ServiceError::Rejected(rejection)),

@@ -43,7 +43,7 @@ impl ShardService<'_> {
     }
 
     fn silent_shards(self) -> BTreeSet<Arc<str>> {
-        let verdicts = self.shards.routing.verdicts.lock();
+        let verdicts = self.routing.verdicts.lock();
         self.peers().into_iter().filter(|shard| !verdicts.contains_key(shard)).collect()
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::encoding::codec::{self, Since};
 use escapement_domain::messages::record::Hash;
@@ -25,10 +25,11 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
 use super::ShardService;
-use super::routing::{HOPS_MAX, QUERY_TIMEOUT, RoutingRequest, unreachable};
+use super::routing::{HOPS_MAX, QUERY_TIMEOUT, unreachable};
 use crate::admin::access::api_keys::suspension_error;
 use crate::context::caller::Consistency;
 use crate::context::error::ServiceError;
+use crate::context::shard_messages::{Bearer, OpaqueCredential, RoutingRequest};
 use crate::monitoring::monitors::pings::tenant_of;
 use crate::monitoring::monitors::signed_task;
 
@@ -36,19 +37,6 @@ use crate::monitoring::monitors::signed_task;
 const MISS_LIFETIME: Duration = Duration::from_secs(2);
 /// One round can miss a moving tenant: on its target before the takeover, and on its source after the move.
 const SEARCH_ROUNDS: usize = 2;
-
-/// A credential that does not name its tenant.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum OpaqueCredential {
-    /// The id and the digest of an API key.
-    ApiKey(u64, [u8; 32]),
-    /// The digest of a hook's key.
-    Hook(Hash),
-    /// The digest of a ping key, and its task if it is a signed one.
-    Ping(Hash, Option<TaskId>),
-    /// The lease token of a callback.
-    Callback(ExecutionId, LeaseToken),
-}
 
 impl OpaqueCredential {
     /// The credential in a ping URL.
@@ -68,14 +56,6 @@ impl OpaqueCredential {
         };
         state.tenant_name(number).cloned()
     }
-}
-
-/// The holder of a bearer token.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Bearer {
-    Token { subject: Arc<str>, id: Option<String> },
-    ApiKey(u64, [u8; 32]),
-    Session(Arc<str>, SessionId),
 }
 
 /// What a shard knows about a [`Bearer`].
@@ -129,7 +109,7 @@ impl<'a> ShardService<'a> {
         if let Some(tenant) = self.deps.machine.read(|replica| credential.owner_in(replica)) {
             return Ok(Some(tenant));
         }
-        let routing = &self.shards.routing;
+        let routing = &self.routing;
         let key = Hash::of(&codec::encode(credential));
         let cached = routing.owners.get(&key);
         let is_recent = |at: Duration| self.clock().monotonic() < at + MISS_LIFETIME;
@@ -229,7 +209,7 @@ impl<'a> ShardService<'a> {
     }
 
     pub(super) async fn search_permit(self) -> Result<SemaphorePermit<'a>, ServiceError> {
-        let permit = timeout(QUERY_TIMEOUT, self.0.shards.routing.searches.acquire()).await;
+        let permit = timeout(QUERY_TIMEOUT, self.0.routing.searches.acquire()).await;
         permit.ok().and_then(Result::ok).ok_or(ServiceError::Busy)
     }
 
@@ -281,7 +261,7 @@ impl<'a> ShardService<'a> {
         Ok(owner)
     }
 
-    /// As [`CallbackRouter::say`](crate::workers::callbacks::CallbackRouter::say), also for an attempt that another shard started. The
+    /// As [`CallbackRouter::say`](crate::context::ports::CallbackRouter::say), also for an attempt that another shard started. The
     /// node in its token is then one of that shard.
     pub(crate) async fn pass_callback(
         self,

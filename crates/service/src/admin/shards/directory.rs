@@ -11,62 +11,14 @@ use std::sync::Arc;
 use escapement_actors::concurrency::join_few;
 use escapement_boxed::boxed;
 use escapement_domain::messages::record::Hash;
-use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::{Location, ShardRequest, ShardStep};
-use serde::{Deserialize, Serialize};
 
 use super::ShardService;
 use super::link::shard_caller;
-use super::routing::{HOPS_MAX, RoutingRequest, unreachable};
+use super::routing::{HOPS_MAX, unreachable};
 use crate::context::error::ServiceError;
-
-/// A [`Location`] that distinguishes deleted tenants. Deleting one of two namesakes is how a clash is resolved, so
-/// such a name may belong to another shard.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Presence {
-    Unknown,
-    Deleted,
-    /// Active in this epoch.
-    Active(u64),
-    InTransit,
-    At(Arc<str>),
-}
-
-impl Presence {
-    pub(super) fn of(replica: &ClusterState, tenant: &str) -> Self {
-        match replica.location(tenant) {
-            Location::Unknown => Self::Unknown,
-            Location::Here if replica.tenant_number(tenant).is_some_and(|it| replica.is_gone(it)) => {
-                Self::Deleted
-            }
-            Location::Here => Self::Active(replica.epoch(tenant)),
-            Location::InTransit => Self::InTransit,
-            Location::At(shard) => Self::At(shard),
-        }
-    }
-
-    /// The location, unless only the directory can decide it.
-    pub(super) fn location(self) -> Option<Location> {
-        match self {
-            Self::Unknown | Self::Deleted => None,
-            Self::Active(_) => Some(Location::Here),
-            Self::InTransit => Some(Location::InTransit),
-            Self::At(shard) => Some(Location::At(shard)),
-        }
-    }
-
-    pub(super) fn holds_tenant(&self) -> bool {
-        matches!(self, Self::Active(_) | Self::InTransit)
-    }
-}
-
-/// What the directory does with a name that no shard has.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum IfNew {
-    Ignore,
-    Assign,
-    AssignTo(Arc<str>),
-}
+use crate::context::shard_link::Presence;
+use crate::context::shard_messages::{IfNew, RoutingRequest};
 
 impl<'a> ShardService<'a> {
     /// Where a tenant lives. It is neither assigned nor created.
@@ -95,10 +47,6 @@ impl<'a> ShardService<'a> {
         }
     }
 
-    pub(super) fn presence(self, tenant: &str) -> Presence {
-        self.deps.machine.read(|replica| Presence::of(replica, tenant))
-    }
-
     /// The current location. `Here` includes a tenant that this shard may create.
     pub(super) async fn resolve_tenant(self, tenant: &str, if_new: IfNew) -> Result<Location, ServiceError> {
         self.barrier().await?;
@@ -117,12 +65,8 @@ impl<'a> ShardService<'a> {
         if self.presence(tenant) == Presence::Deleted {
             shard = self.last_shard_of(tenant, shard).await?;
         }
-        self.shards.routing.homes.insert(tenant.into(), shard.clone());
+        self.shards.homes.insert(tenant.into(), shard.clone());
         Ok(self.presence(tenant).location().unwrap_or_else(|| self.location_on(shard)))
-    }
-
-    pub(super) fn location_on(self, shard: Arc<str>) -> Location {
-        if shard == self.deps.name { Location::Here } else { Location::At(shard) }
     }
 
     /// On the directory, after a read barrier: a shard that has the tenant, knows where it went, or may create it.

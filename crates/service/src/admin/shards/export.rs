@@ -184,7 +184,7 @@ impl ShardService<'_> {
         // tenant.
         let what = format!("export of tenant {tenant} up to event {}", export.head.sequence);
         for chain in [tenant, CLUSTER_TENANT] {
-            self.audit_service().note_read(caller, chain, &what);
+            self.note_read(caller, chain, &what);
         }
         tracing::info!(tenant, by = caller.principal.subject, "export of a tenant started");
         let number = export.number;

@@ -22,9 +22,10 @@ use utoipa::ToSchema;
 use super::ShardService;
 use super::export::{active_number, is_reserved};
 use super::export_file::decode_step;
+use crate::admin::cluster::key_rotation::UndecryptableValue;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
-use crate::tasks::secrets::key_rotation::{UndecryptableValue, decryption_error};
+use crate::tasks::secrets::service::decryption_error;
 
 /// The size of a request with the largest step in Base64.
 pub const IMPORT_BODY_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;

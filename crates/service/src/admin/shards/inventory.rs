@@ -17,11 +17,11 @@ use escapement_domain::tenants::shard::{Location, Place, original_of};
 use escapement_security::Permission;
 use serde::{Deserialize, Serialize};
 
-use super::link::{LinkError, LinkRequest};
 use super::{LinkStatus, MovePhase, MoveReport, MoveView, ShardService};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::QUARTER;
+use crate::context::shard_messages::{LinkError, LinkRequest};
 
 /// How long the list waits for another shard.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -118,7 +118,7 @@ impl<'a> ShardService<'a> {
         };
         match self.link_status(shard).await {
             LinkStatus::Linked => self
-                .call(shard, &LinkRequest::Inventory)
+                .call_shard(shard, &LinkRequest::Inventory)
                 .await
                 .map_err(|error| unreachable(error.to_string())),
             LinkStatus::Refused(reason) => Err(format!("refused: {reason}")),

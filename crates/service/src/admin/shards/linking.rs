@@ -14,31 +14,18 @@ use escapement_domain::tenants::shard::{ShardRequest, ShardStep, original_of};
 use escapement_security::KeyId;
 use serde::{Deserialize, Serialize};
 
-use super::directory::Presence;
+use super::ShardService;
 use super::link::shard_caller;
-use super::routing::RoutingRequest;
-use super::{LinkError, ShardService};
 use crate::Service;
 use crate::context::error::ServiceError;
+use crate::context::shard_link::Presence;
+use crate::context::shard_messages::{LinkError, RoutingRequest};
 
 /// The interval between checks of a working link, and of any other.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Clashing names that a refusal lists.
 const CLASHES_SHOWN_MAX: usize = 10;
-
-/// The configuration of a set of shards.
-#[derive(Clone)]
-pub struct ShardSettings {
-    /// The shard that assigns new tenants.
-    pub directory: Arc<str>,
-    /// The shards that receive new tenants; the directory if it is empty.
-    pub assign_to: Vec<Arc<str>>,
-    /// The API URLs of all shards, including this one, without a trailing slash.
-    pub urls: BTreeMap<Arc<str>, Vec<String>>,
-    /// Returns a digest that identifies this node's current keys for tokens.
-    pub token_keys: Arc<dyn Fn() -> Hash + Send + Sync>,
-}
 
 /// The state of the link to another shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,7 +145,7 @@ impl<'a> ShardService<'a> {
     /// Another shard that used a master key at the last comparison. Without that key, the link would be refused.
     #[must_use]
     pub fn shard_using(self, key: KeyId) -> Option<Arc<str>> {
-        let verdicts = self.shards.routing.verdicts.lock();
+        let verdicts = self.routing.verdicts.lock();
         verdicts.iter().find(|(_, it)| it.master_keys_in_use.contains(&key)).map(|(shard, _)| shard.clone())
     }
 
@@ -171,7 +158,7 @@ impl<'a> ShardService<'a> {
         match self.compare_with(shard).await {
             Ok(verdict) => {
                 let status = verdict.refusal.clone().map_or(LinkStatus::Linked, LinkStatus::Refused);
-                self.shards.routing.verdicts.lock().insert(shard.into(), verdict);
+                self.routing.verdicts.lock().insert(shard.into(), verdict);
                 status
             }
             Err(error) => LinkStatus::Unreachable(error.to_string()),
@@ -184,7 +171,7 @@ impl<'a> ShardService<'a> {
     /// [`ServiceError::ShardUnavailable`], without the reason, which may name other tenants.
     #[boxed('a)]
     pub async fn require_link(self, shard: &str) -> Result<(), ServiceError> {
-        let is_linked = || self.shards.routing.verdicts.lock().get(shard).map(|it| it.refusal.is_none());
+        let is_linked = || self.routing.verdicts.lock().get(shard).map(|it| it.refusal.is_none());
         if is_linked().is_none() {
             self.link_status(shard).await;
         }
@@ -210,7 +197,7 @@ impl<'a> ShardService<'a> {
 
     /// On the directory: a tenant's presence on a linked peer at the last comparison.
     pub(super) fn last_presence(self, shard: &str, tenant: &str) -> Option<Presence> {
-        let verdicts = self.shards.routing.verdicts.lock();
+        let verdicts = self.routing.verdicts.lock();
         let verdict = verdicts.get(shard).filter(|verdict| verdict.refusal.is_none())?;
         Some(verdict.tenants.get(tenant).cloned().unwrap_or(Presence::Unknown))
     }
@@ -220,7 +207,7 @@ impl<'a> ShardService<'a> {
         let settings =
             self.shard_settings().ok_or_else(|| LinkError::Rejected("it is not a shard".into()))?;
         let held = self.vault().key_ids();
-        let needed = self.secret_service().master_key_usage().into_keys().flatten();
+        let needed = self.cluster_service().master_key_usage().into_keys().flatten();
         Ok(Description {
             directory: settings.directory.clone(),
             token_keys: (settings.token_keys)(),
@@ -242,7 +229,7 @@ impl<'a> ShardService<'a> {
     /// Routes a peer's tenants to it directly, so that their former shards can fail or be retired.
     async fn learn_moves(self, shard: &str, peer: &Description) -> Result<(), ServiceError> {
         for tenant in peer.moves.keys().filter(|tenant| peer.is_active(tenant)) {
-            self.shards.routing.homes.insert(tenant.clone(), shard.into());
+            self.shards.homes.insert(tenant.clone(), shard.into());
         }
         for request in self.deps.machine.read(|replica| peer.relocations(shard, &self.deps.name, replica)) {
             if matches!(self.presence(&request.tenant), Presence::Active(_)) {

@@ -26,11 +26,12 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::ShardService;
-use super::attempt_files::{FileProgress, FileSender};
-use super::link::{LinkError, LinkRequest, shard_caller};
+use super::link::shard_caller;
 use crate::Service;
+use crate::admin::shards::file_sender::{FileProgress, FileSender};
 use crate::context::error::ServiceError;
 use crate::context::read_models::EventQuery;
+use crate::context::shard_messages::{LinkError, LinkRequest};
 
 /// How often the leader checks for new moves.
 const DISCOVERY_INTERVAL: Duration = Duration::from_millis(250);
@@ -360,12 +361,12 @@ impl Mover<'_> {
 
     pub(super) async fn status(self) -> Result<ArrivalStatus, LinkError> {
         self.service
-            .call(self.to, &LinkRequest::Status { tenant: self.tenant.clone(), epoch: self.epoch })
+            .call_shard(self.to, &LinkRequest::Status { tenant: self.tenant.clone(), epoch: self.epoch })
             .await
     }
 
     async fn send(self, step: ShardStep) -> Result<ArrivalStatus, LinkError> {
-        self.service.call(self.to, &LinkRequest::Step(Box::new(self.request(step)))).await
+        self.service.call_shard(self.to, &LinkRequest::Step(Box::new(self.request(step)))).await
     }
 
     pub(super) async fn commit(self, step: ShardStep) -> Result<(), LinkError> {

@@ -14,10 +14,10 @@ use escapement_security::Permission;
 use serde::{Deserialize, Serialize};
 
 use super::ShardService;
-use super::link::LinkError;
 use super::mover::Mover;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
+use crate::context::shard_messages::LinkError;
 
 /// How long a progress report waits for the target. The report may itself be awaited over the link.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,10 +8,11 @@ use escapement_domain::base::timestamp::Span;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::record::RecordHeader;
 
-use super::{LinkError, ShardService};
+use super::ShardService;
 use crate::context::caller::{Caller, Consistency};
 use crate::context::error::ServiceError;
 use crate::context::read_models::EventQuery;
+use crate::context::shard_messages::LinkError;
 
 /// Executions that are read at a time.
 const PAGE: usize = 256;

@@ -9,12 +9,11 @@ use escapement_domain::tenants::shard::ShardRequest;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
-use super::directory::Presence;
-use super::link::LinkRequest;
+use super::ShardService;
 use super::linking::Description;
-use super::routing::RoutingRequest;
-use super::{LinkError, ShardLink, ShardService};
 use crate::context::error::ServiceError;
+use crate::context::shard_link::{Presence, ShardLink};
+use crate::context::shard_messages::{LinkError, LinkRequest, RoutingRequest};
 
 /// The tenants of other shards, for a restore. No node of the restored shard has to run.
 #[derive(Debug, Default)]

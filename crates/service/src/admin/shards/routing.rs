@@ -8,56 +8,31 @@ use std::time::Duration;
 
 use escapement_actors::concurrency;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::encoding::codec;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::tenants::shard::{Location, Place};
-use escapement_executor::{CallbackMessage, LeaseToken};
 use parking_lot::Mutex;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
-use super::credentials::{Bearer, OpaqueCredential};
-use super::directory::IfNew;
-use super::link::LinkRequest;
-use super::linking::{self, ShardSettings, Verdict};
-use super::{LinkError, ShardService};
-use crate::Service;
+use super::linking::Verdict;
+use super::{ShardService, linking};
 use crate::context::error::ServiceError;
+use crate::context::shard_link::Cache;
+use crate::context::shard_messages::{IfNew, LinkError, LinkRequest, RoutingRequest};
 
 /// The shards that a request may pass on its way to its tenant.
 pub const HOPS_MAX: u8 = 16;
 /// The time limit of a query to another shard.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
-/// Entries in each cache.
-const CACHE_ENTRIES_MAX: usize = 65_536;
 /// Concurrent searches of other shards for requests that are not authenticated yet.
 const SEARCHES_MAX: usize = 16;
 
-/// A map that starts again when it is full.
-pub(super) struct Cache<K, V>(Mutex<BTreeMap<K, V>>);
-
-impl<K: Ord, V: Clone> Cache<K, V> {
-    pub(super) fn get(&self, key: &K) -> Option<V> {
-        self.0.lock().get(key).cloned()
-    }
-
-    pub(super) fn insert(&self, key: K, value: V) {
-        let mut entries = self.0.lock();
-        if entries.len() >= CACHE_ENTRIES_MAX {
-            entries.clear();
-        }
-        entries.insert(key, value);
-    }
-}
-
 /// What a node keeps in memory to route requests.
-pub(super) struct RoutingState {
+pub(crate) struct RoutingState {
     pub(super) verdicts: Mutex<BTreeMap<Arc<str>, Verdict>>,
-    /// The directory's responses, by tenant. They stay usable, because a former shard knows the next one.
-    pub(super) homes: Cache<Arc<str>, Arc<str>>,
     /// The tenants of credentials.
     pub(super) owners: Cache<Hash, Arc<str>>,
     /// When a search for a credential last found nothing.
@@ -71,25 +46,12 @@ impl Default for RoutingState {
     fn default() -> Self {
         Self {
             verdicts: Mutex::default(),
-            homes: Cache(Mutex::default()),
-            owners: Cache(Mutex::default()),
-            misses: Cache(Mutex::default()),
+            owners: Cache::default(),
+            misses: Cache::default(),
             searches: Semaphore::new(SEARCHES_MAX),
             moves: watch::Sender::new(()),
         }
     }
-}
-
-/// A query of another shard. New variants go at the end.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum RoutingRequest {
-    Describe,
-    Presence(Arc<str>),
-    Assignment(Arc<str>, IfNew),
-    Owner(OpaqueCredential),
-    Standing(Arc<str>, Bearer),
-    Callback(ExecutionId, LeaseToken, CallbackMessage),
-    LastMove(Arc<str>),
 }
 
 /// One uninterrupted period in which a tenant is served here. Two equal values mean that no handover lies between them.
@@ -98,12 +60,6 @@ pub struct Stay(u64);
 
 pub(super) fn unreachable(shard: &str) -> ServiceError {
     ServiceError::ShardUnavailable { shard: shard.into(), is_refused: false }
-}
-
-impl Service {
-    pub(crate) fn shard_settings(&self) -> Option<&ShardSettings> {
-        self.shards.link.get()?.settings()
-    }
 }
 
 impl<'a> ShardService<'a> {
@@ -152,13 +108,8 @@ impl<'a> ShardService<'a> {
 
     /// Waits for a condition that only a step of a move or import can bring about.
     pub async fn await_move_step(self, holds: impl Fn() -> bool) {
-        let mut moves = self.shards.routing.moves.subscribe();
+        let mut moves = self.routing.moves.subscribe();
         while !holds() && moves.changed().await.is_ok() {}
-    }
-
-    pub(super) fn known_location(self, tenant: &str) -> Option<Location> {
-        let cached = || Some(self.location_on(self.shards.routing.homes.get(&tenant.into())?));
-        self.presence(tenant).location().or_else(cached)
     }
 
     /// Starts the background tasks on the current `LocalSet`.
@@ -169,12 +120,12 @@ impl<'a> ShardService<'a> {
         for shard in self.peers() {
             concurrency::spawn_local(linking::monitor((*self).clone(), shard));
         }
-        let state = self.shards.clone();
+        let state = self.routing.clone();
         let ((), mut entries) = self.deps.machine.subscribe(|_, _| ());
         concurrency::spawn_local(async move {
             while let Some(applied) = entries.recv().await {
                 if applied.restored || applied.records.iter().any(|it| matches!(it.event, Event::Shard(..))) {
-                    state.routing.moves.send_replace(());
+                    state.moves.send_replace(());
                 }
             }
         });
@@ -186,7 +137,7 @@ impl<'a> ShardService<'a> {
         query: RoutingRequest,
     ) -> Result<T, LinkError> {
         let request = LinkRequest::Routing(Box::new(query));
-        let response = tokio::time::timeout(QUERY_TIMEOUT, self.call(shard, &request)).await;
+        let response = tokio::time::timeout(QUERY_TIMEOUT, self.call_shard(shard, &request)).await;
         response.map_err(|_| LinkError::Unavailable(format!("shard `{shard}` did not respond in time")))?
     }
 

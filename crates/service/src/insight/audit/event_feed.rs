@@ -158,13 +158,12 @@ impl EventFeed {
         let filter = &self.filter;
         let task = event.task();
         let has_label = |label: &String| {
-            let found =
-                task.and_then(|task| self.service.task_service().find_task(self.caller.tenant(), task));
+            let found = task.and_then(|task| self.service.find_task(self.caller.tenant(), task));
             let claims = found.and_then(|task| task.rules.claims.clone());
             claims.is_some_and(|claims| claims.labels.iter().any(|other| **other == **label))
         };
         let is_reached = || match task {
-            Some(task) => self.service.access_service().reaches_task(&self.caller, task),
+            Some(task) => self.service.reaches_task(&self.caller, task),
             None => self.caller.principal.limits.is_none(),
         };
         (self.receives_all || task.is_some())

@@ -10,9 +10,9 @@ use escapement_domain::tasks::state::Stream;
 use escapement_security::Permission;
 
 use super::AuditService;
-use super::service::may_audit;
-use crate::context::caller::Caller;
+use crate::context::caller::{Caller, may_audit};
 use crate::context::error::ServiceError;
+use crate::context::lookups::first_position;
 use crate::context::read_models::{EventPage, EventQuery, StreamPage};
 
 impl<'a> AuditService<'a> {
@@ -30,7 +30,7 @@ impl<'a> AuditService<'a> {
     ) -> Result<StreamPage, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        self.access_service().require_readable(caller, task)?;
+        self.require_readable(caller, task)?;
         let tenant = self.tenant_number(caller.tenant()).ok_or(ServiceError::NoSuchTask)?;
         let head = self.stream_head(tenant, task).await?;
         let mut page = self.deps.read_models.stream(tenant, task, head, after, limit)?;
@@ -47,7 +47,7 @@ impl<'a> AuditService<'a> {
     /// task or, if it was deleted, all tasks.
     #[must_use]
     pub fn may_see_secrets(self, caller: &Caller, task: TaskId) -> bool {
-        caller.may_change_task(self.task_service().find_task(caller.tenant(), task).as_ref()).is_ok()
+        caller.may_change_task(self.find_task(caller.tenant(), task).as_ref()).is_ok()
     }
 
     /// Returns a tenant's events, oldest first. Naming a tenant other than the caller's requires a
@@ -110,29 +110,4 @@ impl<'a> AuditService<'a> {
         let name = self.deps.machine.read(|replica| replica.tenant_name(number).cloned());
         name.unwrap_or_default()
     }
-}
-
-/// Binary search for the position before the first matching record, or the end. `wanted` returns whether the
-/// record after a position matches or does not exist, and must be monotonic.
-pub(crate) fn first_position(
-    wanted: impl Fn(u64) -> Result<bool, ServiceError>,
-) -> Result<u64, ServiceError> {
-    if wanted(0)? {
-        return Ok(0);
-    }
-    let mut low = 0;
-    let mut high = 1;
-    while !wanted(high)? {
-        low = high;
-        high *= 2;
-    }
-    while high - low > 1 {
-        let middle = low + (high - low) / 2;
-        if wanted(middle)? {
-            high = middle;
-        } else {
-            low = middle;
-        }
-    }
-    Ok(high)
 }

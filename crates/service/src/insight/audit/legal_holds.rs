@@ -42,7 +42,7 @@ impl<'a> AuditService<'a> {
         caller.may(Permission::ManageLegalHolds)?;
         legal_hold_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
         if let Some(task) = hold.task
-            && self.task_service().require_task(caller, task).await.is_err()
+            && self.require_task(caller, task).await.is_err()
         {
             let detail = "there is no such task; omit this field to hold the whole tenant's history";
             let error = ValidationError { pointer: "/task_id".into(), detail: detail.into() };
@@ -89,7 +89,7 @@ impl<'a> AuditService<'a> {
         });
         let view = |(name, placed): (Arc<str>, PlacedHold)| LegalHoldView {
             name,
-            task_name: placed.hold.task.and_then(|task| self.access_service().visible_name(caller, task)),
+            task_name: placed.hold.task.and_then(|task| self.visible_name(caller, task)),
             placed,
         };
         placed.into_iter().map(view).collect()

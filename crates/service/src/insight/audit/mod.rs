@@ -1,6 +1,5 @@
 //! The audit log: events, hash chains and legal holds.
 
-pub mod activities;
 pub mod event_feed;
 pub(crate) mod event_tail;
 pub(crate) mod events;

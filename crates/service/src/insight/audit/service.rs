@@ -15,12 +15,11 @@ use escapement_boxed::boxed;
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::record::{ChainHead, Hash};
-use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tenants::shard::original_of;
 use escapement_security::Permission;
 
 use super::AuditService;
-use crate::context::caller::Caller;
+use crate::context::caller::{Caller, may_audit};
 use crate::context::consistency::CONSISTENCY_TIMEOUT;
 use crate::context::error::ServiceError;
 use crate::context::read_models::{HistoryError, StoredBlock, unreadable};
@@ -221,15 +220,4 @@ impl<'a> AuditService<'a> {
             Err(_) => Err(ServiceError::Behind),
         }
     }
-}
-
-/// Returns the tenant whose events the caller requests, if the caller may audit it.
-pub(crate) fn may_audit<'c>(caller: &'c Caller, tenant: Option<&'c str>) -> Result<&'c str, ServiceError> {
-    let name = tenant.unwrap_or_else(|| caller.tenant());
-    if name != caller.tenant() || name == CLUSTER_TENANT {
-        caller.may(Permission::AuditAllTenants)?;
-    } else if caller.may(Permission::AuditAllTenants).is_err() {
-        caller.may(Permission::Audit)?;
-    }
-    Ok(name)
 }

@@ -13,8 +13,7 @@ use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::tasks::sealed::Sealed;
 
 use super::AuditService;
-use super::service::may_audit;
-use crate::context::caller::Caller;
+use crate::context::caller::{Caller, may_audit};
 use crate::context::error::ServiceError;
 use crate::context::read_models::Mark;
 
@@ -90,7 +89,7 @@ impl<'a> AuditService<'a> {
         let mut names = TaskNames { periods: Vec::new(), current };
 
         let mark = Mark::ChangeOf(Subject::Task(id));
-        self.change_service().each_marked(tenant, &mark, 0..u64::MAX, false, &mut |record| {
+        self.each_marked(tenant, &mark, 0..u64::MAX, false, &mut |record| {
             if let Event::TaskUpdated { definition, .. } = &record.event {
                 names.add(record.header.sequence, name_in(definition));
             } else if names.periods.is_empty() {

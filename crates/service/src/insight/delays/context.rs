@@ -94,9 +94,10 @@ impl Tracer<'_> {
     fn change_of_limit(&self, period: &Period) -> Result<Option<String>, ServiceError> {
         let is_allowed = !self.caller.is_limited() && self.caller.may(Permission::Read).is_ok();
         let Some(limit) = period.limit.clone().filter(|_| is_allowed) else { return Ok(None) };
-        let (changes, subject) = (self.service.change_service(), Subject::Limit(limit.clone()));
+        let subject = Subject::Limit(limit.clone());
         let before = self.service.deps.read_models.before(self.tenant, period.end())? + 1;
-        let latest = changes
+        let latest = self
+            .service
             .latest_change_of(self.tenant, subject, before, |event| matches!(event, Event::Placement(_)))?;
         let Some(record) = latest.filter(|it| period.from.since(it.header.at) <= RECENT) else {
             return Ok(None);

@@ -92,7 +92,7 @@ impl<'a> Tracer<'a> {
             return Ok(Vec::new());
         }
 
-        self.service.change_service().each_marked(
+        self.service.each_marked(
             self.tenant,
             &Mark::Override(row.id),
             0..u64::MAX,
@@ -122,37 +122,31 @@ impl<'a> Tracer<'a> {
         let before = service.deps.read_models.before(self.tenant, wait.end)? + 1;
         let mut periods = Vec::new();
 
-        service.change_service().each_marked(
-            self.tenant,
-            &Mark::Hold(subject.clone()),
-            0..before,
-            true,
-            &mut |record| {
-                let by_calendar =
-                    || Some(("calendar", format!("was frozen by the calendar `{}`", subject.key())));
-                let cause = match (&record.event, record.event.start_event()) {
-                    (_, Some(StartEvent::Held(_))) => Some((
-                        "held",
-                        format!("was held, because {} had paused its task with a hold", record.header.actor),
-                    )),
-                    (_, Some(StartEvent::Calendar(_, state))) if !state.is_open => by_calendar(),
-                    (Event::CalendarPut { calendar, .. }, _) if calendar.is_enforced() => by_calendar(),
-                    _ => None,
-                };
-                let from = record.header.at.max(wait.start);
-                if from < wait.end {
-                    periods.extend(cause.map(|(reason, detail)| Period::new(reason, detail, from, wait.end)));
-                    wait.end = from;
-                }
+        service.each_marked(self.tenant, &Mark::Hold(subject.clone()), 0..before, true, &mut |record| {
+            let by_calendar =
+                || Some(("calendar", format!("was frozen by the calendar `{}`", subject.key())));
+            let cause = match (&record.event, record.event.start_event()) {
+                (_, Some(StartEvent::Held(_))) => Some((
+                    "held",
+                    format!("was held, because {} had paused its task with a hold", record.header.actor),
+                )),
+                (_, Some(StartEvent::Calendar(_, state))) if !state.is_open => by_calendar(),
+                (Event::CalendarPut { calendar, .. }, _) if calendar.is_enforced() => by_calendar(),
+                _ => None,
+            };
+            let from = record.header.at.max(wait.start);
+            if from < wait.end {
+                periods.extend(cause.map(|(reason, detail)| Period::new(reason, detail, from, wait.end)));
+                wait.end = from;
+            }
 
-                self.events_left = self.events_left.saturating_sub(EVENTS_PER_NOTE);
-                Ok(if wait.is_empty() || self.events_left == 0 {
-                    ControlFlow::Break(())
-                } else {
-                    ControlFlow::Continue(())
-                })
-            },
-        )?;
+            self.events_left = self.events_left.saturating_sub(EVENTS_PER_NOTE);
+            Ok(if wait.is_empty() || self.events_left == 0 {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
+        })?;
         Ok(periods)
     }
 }

@@ -17,8 +17,8 @@ use escapement_domain::tasks::state::Task;
 use super::DELAY_MIN;
 use super::tracer::Tracer;
 use crate::context::error::ServiceError;
+use crate::context::lookups::first_position;
 use crate::context::read_models::ExecutionRow;
-use crate::insight::audit::events::first_position;
 use crate::tasks::versions::SHORT_STREAM_MAX;
 
 /// The events of a task that are read at once.
@@ -302,12 +302,10 @@ impl Tracer<'_> {
         // A run without a number is older than the index of changes.
         if row.number.is_some() && self.is_of_busy_task(row) {
             let before = self.service.deps.read_models.before(self.tenant, fired_at.plus(Span(1)))? + 1;
-            let latest = self.service.change_service().latest_change_of(
-                self.tenant,
-                Subject::Task(row.task),
-                before,
-                |event| matches!(event, Event::TaskPaused { .. } | Event::TaskResumed { .. }),
-            )?;
+            let latest =
+                self.service.latest_change_of(self.tenant, Subject::Task(row.task), before, |event| {
+                    matches!(event, Event::TaskPaused { .. } | Event::TaskResumed { .. })
+                })?;
             // The index lacks the end of a pause that has expired.
             if latest.as_ref().is_none_or(|it| matches!(it.event, Event::TaskResumed { .. })) {
                 return Ok(latest.is_some_and(|resumed| resumed.header.at >= row.scheduled_at));

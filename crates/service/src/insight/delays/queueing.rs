@@ -117,7 +117,7 @@ impl Tracer<'_> {
         let (service, tenant, mut notes) = (self.service, self.tenant, Vec::new());
         let first = service.deps.read_models.before(tenant, from.minus(NOTE_RENEWAL).minus(NOTED_WITHIN))?;
         let parameters = row.binding.as_ref().and_then(|binding| binding.parameters.as_ref()?.text());
-        service.change_service().each_marked(tenant, &Mark::Wait, first..u64::MAX, false, &mut |record| {
+        service.each_marked(tenant, &Mark::Wait, first..u64::MAX, false, &mut |record| {
             self.events_left = self.events_left.saturating_sub(EVENTS_PER_NOTE);
             let Event::WaitNoted(note, _) = record.event else { return Ok(ControlFlow::Continue(())) };
             if record.header.at >= to || self.events_left == 0 {

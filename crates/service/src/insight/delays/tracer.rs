@@ -23,7 +23,7 @@ use crate::Service;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::{ExecutionQuery, ExecutionRow};
-use crate::monitoring::problems::cancellations::system_cause;
+use crate::runs::workflows::cancellations::system_cause;
 
 /// The events that one explanation reads.
 const EVENTS_MAX: usize = 100_000;
@@ -131,7 +131,7 @@ impl<'a> Tracer<'a> {
         // The reason of a workflow names only its step. Any other execution without an attempt has the cause in its reason.
         let cancellation = match row.status {
             Status::Cancelled if start_delay.is_some() || row.workflow.is_some() => {
-                system_cause(self.service.problem_service(), row)
+                system_cause(self.service.workflow_service(), row)
             }
             _ => None,
         };
@@ -195,7 +195,7 @@ impl<'a> Tracer<'a> {
     /// An execution, if it is retained and the caller may read it.
     pub(super) fn readable(&self, id: ExecutionId) -> Result<Option<Arc<ExecutionRow>>, ServiceError> {
         let row = self.service.deps.read_models.execution(self.tenant, id)?;
-        Ok(row.filter(|row| self.service.access_service().reaches_task(self.caller, row.task)))
+        Ok(row.filter(|row| self.service.reaches_task(self.caller, row.task)))
     }
 
     /// The rules with which it ran, or the task's current ones if that version has been pruned.
@@ -241,9 +241,7 @@ impl<'a> Tracer<'a> {
         let jitter = match row.occurrence {
             Occurrence::After { run, .. } => {
                 let mut rows = self.rows_of_run(run)?.unwrap_or_default();
-                rows.retain(|it| {
-                    !it.id.is_step() && self.service.access_service().reaches_task(self.caller, it.task)
-                });
+                rows.retain(|it| !it.id.is_step() && self.service.reaches_task(self.caller, it.task));
                 return self.along(rows, due, fired_at, ("predecessor", "waited for the tasks before it"));
             }
             Occurrence::Step { .. }

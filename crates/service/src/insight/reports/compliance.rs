@@ -11,9 +11,9 @@ use escapement_security::Permission;
 
 use super::ReportService;
 use super::statistics::EXECUTIONS_MAX;
-use crate::admin::access::api_keys::ApiKeyView;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
+use crate::context::principals::ApiKeyView;
 use crate::context::read_models::{DIGEST_EVENTS, EventDigest, EventQuery, UNDIGESTED_EVENTS_MAX};
 use crate::tasks::listing::TaskFilter;
 use crate::tasks::schedules::fires::{FiresQuery, Source};
@@ -62,7 +62,7 @@ impl ChainCheck {
     }
 }
 
-impl<'a> ReportService<'a> {
+impl ReportService<'_> {
     /// Collects compliance data for the caller's tenant over a time range. `label` selects the tasks whose occurrences count.
     /// The hash chain is verified from its first event; in a long log, partly from digests of earlier verifications.
     pub(super) async fn compliance(
@@ -116,8 +116,7 @@ impl<'a> ReportService<'a> {
 
     /// Counts the occurrences of the tasks that fit a filter now, as the statistics do.
     fn totals_of(self, caller: &Caller, fires: &[Fire], filter: &TaskFilter) -> Totals {
-        let fits =
-            |task| self.task_service().find_task(caller.tenant(), task).is_some_and(|it| filter.fits(&it));
+        let fits = |task| self.find_task(caller.tenant(), task).is_some_and(|it| filter.fits(&it));
         let mut known = BTreeMap::new();
         let mut totals = Totals::default();
         for fire in fires {

@@ -30,7 +30,7 @@ pub(crate) fn existing_tasks<'f>(
         if known.len() >= REMEMBERED_TASKS_MAX {
             known.clear();
         }
-        let look_up = || service.task_service().find_task(tenant, task).is_some_and(|task| fits(&task));
+        let look_up = || service.find_task(tenant, task).is_some_and(|task| fits(&task));
         *known.entry(task).or_insert_with(look_up)
     })
 }
@@ -87,7 +87,7 @@ impl ReportService<'_> {
         }
         tally.total = whole.total.metrics;
         tally.tasks = whole.tasks.into_iter().map(|(task, rollup)| (task, rollup.metrics)).collect();
-        let counted = tally.close(|task| self.access_service().visible_name(caller, task));
+        let counted = tally.close(|task| self.visible_name(caller, task));
         let left_out = counted.left_out.filter(|_| lists_tasks && !whole.overflowed);
         Ok(Statistics { left_out, ..counted })
     }

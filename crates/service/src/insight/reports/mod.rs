@@ -322,7 +322,7 @@ fn format_duration(millis: Option<u64>) -> String {
 /// The compliance sections: headings and their lines.
 fn findings(compliance: &Compliance) -> Vec<(&'static str, Vec<String>)> {
     let Compliance { keys, deeds: actions, fires, chain } = compliance;
-    let key = |key: &crate::admin::access::api_keys::ApiKeyView| {
+    let key = |key: &crate::context::principals::ApiKeyView| {
         let roles: Vec<&str> = key.roles.iter().map(|role| &**role).collect();
         let used = key.last_used_at.map_or("never used".into(), |at| format!("last used {at}"));
         format!("API key {}: {}; {used}", key.name, roles.join(", "))
@@ -362,10 +362,4 @@ fn findings(compliance: &Compliance) -> Vec<(&'static str, Vec<String>)> {
         ("Outcomes of scheduled occurrences", or(fires, "none were scheduled")),
         ("Event log integrity", std::iter::once(events).chain(earlier).collect()),
     ]
-}
-
-/// An instant to the minute, such as `2027-03-01 02:00 UTC`.
-pub(crate) fn format_time(at: Timestamp) -> String {
-    let exact = at.to_string().replace('T', " ");
-    format!("{} UTC", exact.rsplit_once(':').map_or(&*exact, |(minute, _)| minute))
 }

@@ -6,7 +6,8 @@ use escapement_domain::monitoring::ledger::Counts;
 
 use super::statistics::ExecutionAggregates;
 use super::verdicts::summary;
-use super::{Report, format_duration, format_rate, format_time};
+use super::{Report, format_duration, format_rate};
+use crate::context::wording::format_time;
 
 /// The chart's width, and its height above and below the axis.
 const WIDTH: u64 = 1_000;

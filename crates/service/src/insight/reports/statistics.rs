@@ -148,7 +148,7 @@ impl<'a> ReportService<'a> {
         self.await_history(caller.consistency).await?;
         let caller = &Caller { consistency: Consistency::Local, ..caller.clone() };
         let mut tally = Tally::new(query);
-        let name = |task| self.access_service().visible_name(caller, task);
+        let name = |task| self.visible_name(caller, task);
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Some(tally.close(name))) };
         let range = (query.from, query.to);
         let _turn = self.take_turn(caller, LargeRead::Statistics).await;
@@ -213,8 +213,7 @@ impl<'a> ReportService<'a> {
         let query = StatisticsQuery { from, to, step: None, task: None, label: None, tasks: None };
         let mut tally = Tally::new(&query);
         if let Some(tenant) = self.tenant_number(caller.tenant()) {
-            let reached =
-                tasks.iter().copied().filter(|task| self.access_service().reaches_task(caller, *task));
+            let reached = tasks.iter().copied().filter(|task| self.reaches_task(caller, *task));
             let reached: BTreeSet<TaskId> = reached.collect();
             let count =
                 self.deps.read_models.quarters(tenant, (from, to))?.iter().map(|(_, it)| it.count()).sum();
@@ -262,9 +261,9 @@ impl<'a> ReportService<'a> {
     ) -> Result<Option<BTreeSet<TaskId>>, ServiceError> {
         let filter = TaskFilter { label: query.label.clone(), ..TaskFilter::default() };
         if let Some(task) = query.task {
-            let fits = match self.task_service().find_task(caller.tenant(), task) {
+            let fits = match self.find_task(caller.tenant(), task) {
                 Some(found) => filter.fits(&found) && caller.reaches(&found),
-                None => query.label.is_none() && self.access_service().reaches_task(caller, task),
+                None => query.label.is_none() && self.reaches_task(caller, task),
             };
             return Ok(Some(BTreeSet::from_iter(fits.then_some(task))));
         }
@@ -299,7 +298,7 @@ impl<'a> ReportService<'a> {
         let to = Some(tally.query.to);
         let mut page = ExecutionQuery { from, to, ..ExecutionQuery::newest(PAGE) };
         let filter = TaskFilter { label: tally.query.label.clone(), ..TaskFilter::default() };
-        let fits = |task| match self.task_service().find_task(caller.tenant(), task) {
+        let fits = |task| match self.find_task(caller.tenant(), task) {
             Some(task) => filter.fits(&task),
             None => filter.label.is_none(),
         };
@@ -355,7 +354,7 @@ impl<'a> ReportService<'a> {
         }
         let found = self.statistics_of(caller, &chosen, range).await?;
         tally.tasks = found;
-        let counted = tally.close(|task| self.access_service().visible_name(caller, task));
+        let counted = tally.close(|task| self.visible_name(caller, task));
         Ok(Statistics { left_out: None, ..counted })
     }
 }

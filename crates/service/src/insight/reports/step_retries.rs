@@ -37,7 +37,7 @@ impl ReportService<'_> {
         let mut budget = ROWS_MAX;
         for (id, ..) in &found.tasks {
             tokio::task::coop::consume_budget().await;
-            let task = self.task_service().find_task(caller.tenant(), *id);
+            let task = self.find_task(caller.tenant(), *id);
             let Some(task) = task.filter(|task| task.rules.is_workflow()) else { continue };
             if budget == 0 {
                 by_task.insert(*id, None);

@@ -52,7 +52,7 @@ impl<'a> ReportService<'a> {
         let step_retries = self.step_retries(caller, found).await?;
         for (cells, (id, _, metrics)) in rows.iter_mut().zip(&found.tasks) {
             let mut cases = None;
-            let task = self.task_service().find_task(caller.tenant(), *id);
+            let task = self.find_task(caller.tenant(), *id);
             if task.is_some_and(|task| task.activity.tests.is_some()) && tested < TESTED_TASKS_MAX {
                 tested += 1;
                 cases = self.test_result_service().case_totals(caller, *id, range).await?;

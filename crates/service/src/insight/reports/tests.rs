@@ -208,5 +208,5 @@ async fn a_month_at_100_executions_a_second_is_reported_and_backtested() {
 
 #[test]
 fn a_report_shows_times_to_the_minute() {
-    assert_eq!(super::format_time(Timestamp(61_234)), "1970-01-01 00:01 UTC");
+    assert_eq!(crate::context::wording::format_time(Timestamp(61_234)), "1970-01-01 00:01 UTC");
 }

@@ -3,7 +3,8 @@
 use std::fmt::Write as _;
 
 use super::verdicts::beside;
-use super::{Report, format_duration, format_time, others, runs};
+use super::{Report, format_duration, others, runs};
+use crate::context::wording::format_time;
 
 /// Maximum number of tasks listed individually.
 const TASKS: usize = 20;

@@ -16,8 +16,8 @@ use super::evaluation::{ALERTS_SUBJECT, alerts_caller};
 use super::service::read_rule;
 use super::thresholds::Reading;
 use super::{AlertMetric, AlertRule, AlertService, MetricRule};
-use crate::admin::cluster::service::{ClusterStatus, DiskStatus};
 use crate::context::caller::Caller;
+use crate::context::cluster::{ClusterStatus, DiskStatus};
 use crate::monitoring::notifications::TaskScope;
 
 /// The name of the rule that the leader adds while a disk is filling.

@@ -116,8 +116,7 @@ impl<'a> AlertService<'a> {
         before: Option<ExecutionId>,
     ) -> Result<SamplesByItem, ServiceError> {
         // A step's number counts even if its run fails later.
-        let has_steps =
-            self.task_service().find_task(caller.tenant(), task).is_some_and(|it| it.rules.is_workflow());
+        let has_steps = self.find_task(caller.tenant(), task).is_some_and(|it| it.rules.is_workflow());
         let count = if has_steps { SEARCHED_RUNS_MAX } else { BASELINE_RESULTS };
         let status = (!has_steps).then_some(Status::Succeeded);
         let query = ExecutionQuery { task: Some(task), status, before, ..ExecutionQuery::newest(count) };
@@ -146,7 +145,7 @@ impl<'a> AlertService<'a> {
         task: TaskId,
     ) -> Result<Vec<ResultSeries>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
-        let found = self.task_service().find_task(caller.tenant(), task).filter(|it| caller.reaches(it));
+        let found = self.find_task(caller.tenant(), task).filter(|it| caller.reaches(it));
         let Some(found) = found else { return Ok(Vec::new()) };
         let mut rules = self.deps.machine.read(|replica| {
             let all = replica.alerts().of(found.tenant).filter_map(|(_, stored)| {

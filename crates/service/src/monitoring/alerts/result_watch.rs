@@ -199,7 +199,7 @@ struct RuleCheck<'c> {
 
 impl RuleCheck<'_> {
     fn covers(&self, task: TaskId) -> bool {
-        let task = self.service.task_service().find_task(self.caller.tenant(), task);
+        let task = self.service.find_task(self.caller.tenant(), task);
         task.is_some_and(|task| self.watched.rule.tasks.fits(&task))
     }
 

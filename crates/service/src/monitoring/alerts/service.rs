@@ -130,7 +130,7 @@ impl<'a> AlertService<'a> {
         for (at, finding) in stored.raised.values() {
             let reason = self.current_text(caller.tenant(), name, &stored, finding).await;
             let about = finding.about;
-            let task = about.and_then(|(task, _)| self.access_service().visible_name(caller, task));
+            let task = about.and_then(|(task, _)| self.visible_name(caller, task));
             raised.push((*at, AlertFinding { about, reason }, task));
         }
         let StoredAlert { version, updated_at, updated_by, .. } = stored;

@@ -12,7 +12,7 @@ use escapement_executor::WORKSPACES_FACT;
 use escapement_formats::json;
 use escapement_security::Role;
 
-use crate::admin::cluster::service::DiskStatus;
+use crate::context::cluster::DiskStatus;
 use crate::testing::{TestNode, caller};
 use crate::{Caller, ServiceError};
 

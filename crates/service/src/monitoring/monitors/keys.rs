@@ -90,7 +90,7 @@ impl<'a> MonitorService<'a> {
     pub async fn pingable(self, caller: &Caller, id: TaskId) -> Result<(), ServiceError> {
         self.await_readable(caller.consistency).await?;
         self.execution_service().may_operate(caller, id)?;
-        match self.task_service().find_task(caller.tenant(), id) {
+        match self.find_task(caller.tenant(), id) {
             Some(task) if matches!(task.rules.requirement, Requirement::Queue(_)) => Ok(()),
             Some(_) => Err(ServiceError::Unprepared { reason: NOT_A_MONITOR.into() }),
             None => Err(ServiceError::NoSuchTask),

@@ -104,7 +104,7 @@ impl<'a> MonitorService<'a> {
         id: TaskId,
         report: PingReport<'_>,
     ) -> Result<(), ServiceError> {
-        let task = self.task_service().require_task(caller, id).await?;
+        let task = self.require_task(caller, id).await?;
         caller.may_operate_task(&task)?;
         if monitor::grace_of(&task.rules).is_none() {
             return self.ping_queued(caller, &task, report).await;
@@ -149,7 +149,7 @@ impl<'a> MonitorService<'a> {
             let named = self.task_service().tasks_named(caller, [slug.to_owned()].into()).await;
             if let Some(id) = named.into_values().flatten().next() {
                 // Another ping may have created it since the first lookup.
-                let task = self.task_service().find_task(caller.tenant(), id);
+                let task = self.find_task(caller.tenant(), id);
                 let is_monitor = task.is_some_and(|task| monitor::grace_of(&task.rules).is_some());
                 return if is_monitor { Ok((id, false)) } else { Err(ambiguous(vec![id])) };
             }

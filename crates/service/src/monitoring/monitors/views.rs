@@ -67,7 +67,7 @@ impl<'a> MonitorService<'a> {
     pub async fn monitor(self, caller: &Caller, id: TaskId) -> Result<Option<MonitorView>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let task = self.task_service().require_task(caller, id).await?;
+        let task = self.require_task(caller, id).await?;
         self.deps.machine.read(|replica| {
             let monitor = replica.monitors().get(task.tenant, id);
             monitor.map(|monitor| MonitorView::of(caller, replica, &task, monitor)).transpose()

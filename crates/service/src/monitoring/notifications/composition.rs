@@ -296,8 +296,7 @@ impl NotificationService<'_> {
     }
 
     async fn add_first_cause(self, caller: &Caller, subject: &mut Subject) {
-        if let Some(row) =
-            subject.execution.and_then(|id| self.execution_service().find_execution(caller, id).ok())
+        if let Some(row) = subject.execution.and_then(|id| self.find_execution(caller, id).ok())
             && let Some(cause) = self.delay_service().first_cause(caller, &row).await
         {
             subject.reason = format!("{}; first cause: {cause}", subject.reason);

@@ -223,7 +223,7 @@ impl<'a> Observer<'a> {
             else {
                 continue;
             };
-            let Some(task) = self.service.task_service().find_task(self.caller.tenant(), task) else {
+            let Some(task) = self.service.find_task(self.caller.tenant(), task) else {
                 continue;
             };
             let has_tests = task.activity.tests.is_some();

@@ -134,7 +134,7 @@ fn security_reason(event: &SecurityEvent, actor: &str) -> String {
             None => return "the restored API keys wait for `escapement token confirm`".into(),
         },
         SecurityEvent::ApiKeysConfirmed { names, .. } => {
-            format!("API keys {}", crate::context::listing::listed(names.iter(), KEYS_NAMED_MAX))
+            format!("API keys {}", crate::context::wording::listed(names.iter(), KEYS_NAMED_MAX))
         }
         SecurityEvent::ApiKeyUsed { name, .. } => return format!("API key {name}"),
         SecurityEvent::AccessGranted { name, .. } | SecurityEvent::AccessRevoked { name, .. } => {

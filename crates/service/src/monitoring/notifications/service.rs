@@ -117,14 +117,6 @@ fn json(value: &impl serde::Serialize) -> Result<String, ServiceError> {
 }
 
 impl<'a> NotificationService<'a> {
-    /// Whether a tenant has a notification of this name.
-    pub(crate) fn has_notification(self, tenant: &str, name: &str) -> bool {
-        let find = |replica: &ClusterState| {
-            replica.notifications().get(replica.tenant_number(tenant)?, name).map(drop)
-        };
-        self.deps.machine.read(find).is_some()
-    }
-
     /// The names of a tenant's notifications that take quiet hours from a calendar.
     #[must_use]
     pub fn users_of_calendar(self, tenant: &str, calendar: &str) -> Vec<Arc<str>> {
@@ -428,7 +420,7 @@ impl<'a> NotificationService<'a> {
         let tracker = self.tracker(caller.tenant(), name);
         let incidents = tracker
             .as_ref()
-            .map(|one| self.incident_views(one, &|task| self.access_service().visible_name(caller, task)))
+            .map(|one| self.incident_views(one, &|task| self.visible_name(caller, task)))
             .unwrap_or_default();
         let destinations =
             tracker.as_ref().map(|one| destination_views(one, decrypted.as_ref().ok())).unwrap_or_default();
@@ -454,7 +446,7 @@ impl<'a> NotificationService<'a> {
         let holds = |(until, _): &(Option<Timestamp>, Arc<str>)| until.is_none_or(|until| until > now);
         let problem = |(task, problem): (&TaskId, &FailureStreak)| ProblemView {
             task: *task,
-            name: self.access_service().visible_name(caller, *task),
+            name: self.visible_name(caller, *task),
             problem: *problem,
             acknowledged: stored.acknowledged.get(task).filter(|found| holds(found)).cloned(),
         };

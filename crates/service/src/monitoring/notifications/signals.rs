@@ -280,11 +280,9 @@ impl<'a> Translator<'a> {
                 overdue == success.event.execution() || !overdue.is_some_and(is_open)
             }
             // Otherwise it ends when an execution starts on time.
-            IncidentKind::Late => self
-                .service
-                .task_service()
-                .find_task(self.caller.tenant(), task)
-                .is_none_or(|task| task.next.is_none()),
+            IncidentKind::Late => {
+                self.service.find_task(self.caller.tenant(), task).is_none_or(|task| task.next.is_none())
+            }
             _ => true,
         }
     }
@@ -296,7 +294,7 @@ impl<'a> Translator<'a> {
         };
         let jitter = match row.occurrence {
             Occurrence::Scheduled(at) => {
-                let found = self.service.task_service().find_task(self.caller.tenant(), task);
+                let found = self.service.find_task(self.caller.tenant(), task);
                 found.map_or(Span::ZERO, |found| jitter_of(task, at, found.rules.jitter))
             }
             Occurrence::Moved(_)
@@ -502,7 +500,7 @@ impl<'a> Translator<'a> {
     }
 
     fn task_name(&self, task: TaskId) -> Option<Arc<str>> {
-        self.service.access_service().visible_name(self.caller, task).map(Into::into)
+        self.service.visible_name(self.caller, task).map(Into::into)
     }
 
     fn detail(&self, record: &Record) -> Detail {
@@ -521,7 +519,7 @@ impl<'a> Translator<'a> {
 impl NotificationService<'_> {
     /// Whether a notification covers a task. An event without a task is covered only if all tasks are.
     pub(super) fn is_in_scope(self, tenant: &str, name: &str, rule: &Rule, task: Option<TaskId>) -> bool {
-        let found = || task.and_then(|task| self.task_service().find_task(tenant, task));
+        let found = || task.and_then(|task| self.find_task(tenant, task));
         rule.tasks.is_all() || found().is_some_and(|task| rule.tasks.covers(&task, name))
     }
 }

@@ -9,7 +9,7 @@ use escapement_domain::monitoring::rules::notifications::StoredNotification;
 
 use super::service::place;
 use super::{NotificationService, Routing};
-use crate::tasks::secrets::key_rotation::decryption_error;
+use crate::tasks::secrets::service::decryption_error;
 
 /// How often decryption is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

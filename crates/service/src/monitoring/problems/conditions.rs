@@ -88,7 +88,7 @@ impl ProblemService<'_> {
         for (name, rule) in &rules {
             for (since, finding) in rule.raised.values() {
                 let (task, execution) = finding.about.unzip();
-                let task_name = task.and_then(|task| self.access_service().visible_name(caller, task));
+                let task_name = task.and_then(|task| self.visible_name(caller, task));
                 if task_name.is_none() && !sees_tenant(caller, Permission::Read) {
                     continue;
                 }

@@ -10,8 +10,8 @@ use escapement_security::Permission;
 
 use super::conditions::sees_tenant;
 use super::{Problem, ProblemKind, ProblemService, Problems, Remedy};
-use crate::admin::cluster::configuration::CertificateEnd;
 use crate::context::caller::Caller;
+use crate::context::ports::CertificateEnd;
 
 /// How long before its end a key or a certificate is listed.
 const NOTICE: Span = Span::hours(30 * 24);

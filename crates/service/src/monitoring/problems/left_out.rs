@@ -11,7 +11,7 @@ use escapement_domain::workflows::Plan;
 
 use super::{NAMES_SHOWN_MAX, Problem, ProblemKind, Remedy};
 use crate::context::caller::Caller;
-use crate::context::listing::listed;
+use crate::context::wording::listed;
 
 /// The hosts that a command names. Beyond that, the task is run on all of its hosts.
 const NAMED_HOSTS_MAX: usize = 10;

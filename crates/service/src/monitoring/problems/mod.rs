@@ -5,7 +5,6 @@
 //!
 //! Invariant: a problem names only tasks that the caller may read. Does not contain: when and to whom a problem is reported.
 
-pub(crate) mod cancellations;
 mod conditions;
 mod counts;
 mod expiries;

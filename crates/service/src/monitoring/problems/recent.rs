@@ -32,12 +32,11 @@ impl ProblemService<'_> {
 
         let mut seen = BTreeSet::new();
         for row in failures.items.iter().filter(|row| seen.insert(row.task)) {
-            let has_recovered =
-                self.task_service().find_task(caller.tenant(), row.task).is_some_and(|task| {
-                    let has_succeeded =
-                        task.activity.last_execution.is_some_and(|last| last.status == Status::Succeeded);
-                    task.rules.is_on_demand() && task.rules.after.is_none() && has_succeeded
-                });
+            let has_recovered = self.find_task(caller.tenant(), row.task).is_some_and(|task| {
+                let has_succeeded =
+                    task.activity.last_execution.is_some_and(|last| last.status == Status::Succeeded);
+                task.rules.is_on_demand() && task.rules.after.is_none() && has_succeeded
+            });
             if has_recovered && !list.recently_failed.iter().any(|(task, _)| *task == row.task) {
                 list.recently_failed
                     .push((row.task, Entry::of_run(row.id, row.scheduled_at, row.status, None)));

@@ -88,8 +88,7 @@ impl ProblemService<'_> {
 
     /// The name and the source of a task, unless it is hidden from the caller.
     fn source_of(self, caller: &Caller, task: TaskId) -> Option<(String, Source)> {
-        let task =
-            self.task_service().find_task(caller.tenant(), task).filter(|task| caller.reaches(task))?;
+        let task = self.find_task(caller.tenant(), task).filter(|task| caller.reaches(task))?;
         let definition = task.definition.open_definition().ok()?;
         let is_monitor =
             self.deps.machine.read(|replica| replica.monitors().get(task.tenant, task.id).is_some());

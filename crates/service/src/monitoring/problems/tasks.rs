@@ -13,14 +13,14 @@ use escapement_domain::monitoring::ledger::{
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::{LastExecution, Phase, Task};
 
-use super::cancellations::system_cause;
 use super::hosts::hosts_of_task;
 use super::{NAMES_SHOWN_MAX, Problem, ProblemKind, ProblemService, Problems, Remedy, left_out};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
-use crate::context::listing::listed;
 use crate::context::read_models::ExecutionQuery;
+use crate::context::wording::listed;
 use crate::runs::executions::causes::error_of;
+use crate::runs::workflows::cancellations::system_cause;
 use crate::tasks::ledger::{Health, UNHEALTHY_TASKS_MAX};
 
 /// Tasks of the state that are inspected between two yields.
@@ -325,7 +325,7 @@ impl ProblemService<'_> {
         };
         let row = execution.and_then(|id| self.deps.read_models.execution(tenant, id).ok().flatten());
         let row = row.filter(|row| !is_missing && row.status.is_final());
-        let cancellation = row.as_deref().and_then(|row| system_cause(self, row));
+        let cancellation = row.as_deref().and_then(|row| system_cause(self.workflow_service(), row));
         let mut cause = cancellation
             .map(|cause| format!("it was cancelled: {}", cause.explanation()))
             .or_else(|| {
@@ -434,7 +434,7 @@ impl ProblemService<'_> {
     ) -> Option<Problem> {
         let last = suspect.last.filter(|last| was_dropped(task, *last, self.now()))?;
         let row = self.deps.read_models.execution(tenant, last.id).ok()??;
-        let cause = system_cause(self, &row)?;
+        let cause = system_cause(self.workflow_service(), &row)?;
         let entry = self.ledger_service().read(caller.tenant(), |it| it.entry(task, last.scheduled_at));
         if entry.ok().flatten().flatten().is_some_and(|entry| entry.execution(task) == Some(last.id)) {
             return None;

@@ -15,7 +15,7 @@ use escapement_domain::tasks::state::Task;
 use super::conditions::sees_task;
 use super::{NAMES_SHOWN_MAX, Problem, ProblemKind, ProblemService, Problems, Remedy};
 use crate::context::caller::Caller;
-use crate::context::listing::listed;
+use crate::context::wording::listed;
 use crate::tasks::condition::blocked_step;
 use crate::tasks::wait_reasons::unchosen_wait;
 

@@ -27,7 +27,7 @@ impl<'a> DateService<'a> {
         reason: &str,
     ) -> Result<Entry, ServiceError> {
         self.barrier().await?;
-        self.access_service().require_readable(caller, task)?;
+        self.require_readable(caller, task)?;
         self.check_continuation(caller, task, at)?;
 
         let entry = self.ledger_service().resolve(caller, task, at, reason).await?;

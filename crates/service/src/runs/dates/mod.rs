@@ -1,6 +1,5 @@
 //! Dependencies by date: checking them, continuing without a success, reruns, and reading earlier successes.
 
-mod checks;
 mod continuing;
 mod passing;
 mod recalling;
@@ -15,7 +14,6 @@ use escapement_domain::tasks::definition::Definition;
 use escapement_domain::workflows::{Axis, Plan};
 use escapement_formats::json::ValidationError;
 
-pub(crate) use self::checks::{PlannedTasks, planned_tasks};
 pub use self::passing::pass_waits_while_leading;
 pub use self::recalling::recall_while_leading;
 pub use self::reruns::{ListedRerun, RerunRequest};

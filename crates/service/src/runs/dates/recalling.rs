@@ -97,7 +97,7 @@ impl<'a> DateService<'a> {
             let page = self.deps.read_models.executions(tenant, &query)?;
             for row in page.items {
                 let first = if row.follows() {
-                    self.execution_service().find_execution(caller, row.run()).ok()
+                    self.find_execution(caller, row.run()).ok()
                 } else {
                     Some(row.clone())
                 };

@@ -63,7 +63,7 @@ impl<'a> DateService<'a> {
     ) -> Result<Vec<ListedRerun>, ServiceError> {
         let RerunRequest { date, is_downstream, .. } = *request;
         self.barrier().await?;
-        let first = self.task_service().require_task(caller, request.task).await?;
+        let first = self.require_task(caller, request.task).await?;
         caller.may_start(StartSource::Manual, &first)?;
         self.check_age(&first, request)?;
         self.await_history(caller.consistency).await?;
@@ -83,10 +83,7 @@ impl<'a> DateService<'a> {
         let mut listed = Vec::new();
         let mut starts = Vec::new();
         for entry in entries {
-            let task = self
-                .task_service()
-                .find_task(caller.tenant(), entry.task)
-                .filter(|task| caller.reaches(task));
+            let task = self.find_task(caller.tenant(), entry.task).filter(|task| caller.reaches(task));
             let task = task.ok_or_else(|| {
                 invalid("/downstream", "a task that you cannot see would run again too".into())
             })?;

@@ -225,7 +225,8 @@ impl<'a> ExecutionService<'a> {
         let row = self.execution(caller, id).await?;
         let mut items: Vec<ArtifactView> = Vec::new();
         let mut files_of_call = 0;
-        let retention = self.gateway.copier.retention().map(|node| self.artifact_retention(node.artifacts));
+        let retention =
+            self.attempt_files.copier.retention().map(|node| self.artifact_retention(node.artifacts));
 
         for member in &self.tree_of(&row, caller).await?.members {
             if !member.is_called {
@@ -285,7 +286,7 @@ impl<'a> ExecutionService<'a> {
         };
         let mut content = self.artifact_content(&view);
         let first = content.try_next().await.map_err(|error| view.unavailable(error))?;
-        self.audit_service().note_execution_read(caller, &row, true);
+        self.note_execution_read(caller, &row, true);
         Ok((view, stream::iter(first.map(Ok)).chain(content).boxed()))
     }
 
@@ -294,7 +295,7 @@ impl<'a> ExecutionService<'a> {
         let service = self.0.clone();
         view.content(move |range| {
             let service = service.clone();
-            async move { service.shard_service().read_artifacts(range).await }
+            async move { service.attempt_file_service().read_artifacts(range).await }
         })
     }
 
@@ -305,7 +306,7 @@ impl<'a> ExecutionService<'a> {
             let service = service.clone();
             async move {
                 let now = || service.clock().monotonic();
-                read_with_retries(|| service.shard_service().read_artifacts(range), now).await
+                read_with_retries(|| service.attempt_file_service().read_artifacts(range), now).await
             }
         })
     }

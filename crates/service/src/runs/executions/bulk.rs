@@ -85,7 +85,7 @@ impl<'a> ExecutionService<'a> {
             }
         }
         let mut operation = self.counted_operation(caller, action, filter, counted_at).await?;
-        let task = filter.task.and_then(|task| self.task_service().find_task(caller.tenant(), task));
+        let task = filter.task.and_then(|task| self.find_task(caller.tenant(), task));
         if let Some((correction, task)) = self.correction.as_ref().zip(task) {
             correction.check_recordable(&task.definition.open_definition()?.parameters)?;
         }

@@ -153,7 +153,7 @@ impl<'a> ExecutionService<'a> {
         let cursor = operation.cursor;
         let is_retry = operation.action == BulkAction::Retry;
         let scan = self.offload(caller.tenant(), move |service| {
-            let reaches = |task| service.access_service().reaches_task(&reader, task);
+            let reaches = |task| service.reaches_task(&reader, task);
             if is_retry {
                 service.deps.read_models.scan_oldest(tenant, &filter, cursor, RETRY_CANDIDATES_MAX, &reaches)
             } else {
@@ -244,11 +244,11 @@ impl<'a> ExecutionService<'a> {
             let key = key.filter(|key| key.id == id).ok_or("its API key was revoked")?;
             principal.limits = (key.limits != KeyLimits::default()).then(|| Arc::new(key.limits));
         }
-        self.access_service().check_not_revoked(principal, None).map_err(|_| "its requester was disabled")?;
+        self.check_not_revoked(principal, None).map_err(|_| "its requester was disabled")?;
 
         let custom = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
         principal.roles.extend(operation.roles.iter().filter_map(|name| custom.named(name).ok()));
-        self.access_service().add_grants(principal, &operation.groups, || custom.clone());
+        self.add_grants(principal, &operation.groups, || custom.clone());
         principal
             .may_on_some_tasks(Permission::OperateTasks)
             .map_err(|_| "its requester may no longer operate tasks")

@@ -121,7 +121,7 @@ impl<'a> ExecutionService<'a> {
         while let Some(member) = pending.pop() {
             if let Some(id) = member.row.callee()
                 && let Some(callee) = self.deps.read_models.execution(member.row.tenant, id)?
-                && reader.is_none_or(|reader| self.access_service().reaches_task(reader, callee.task))
+                && reader.is_none_or(|reader| self.reaches_task(reader, callee.task))
             {
                 let mut rows = self.workflow_service().step_rows(callee.tenant, id)?;
                 rows.push(callee);

@@ -20,10 +20,10 @@ use futures::{FutureExt as _, StreamExt as _};
 
 use super::ExecutionService;
 use super::service::LogQuery;
-use crate::admin::access::ScopedNames;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::{ExecutionRow, LineStream};
+use crate::context::scope::ScopedNames;
 
 /// The failures whose output is compared, how many are read at once, and how long nodes may take for all.
 const OUTPUTS_MAX: usize = 100;
@@ -180,7 +180,7 @@ impl<'a> ExecutionService<'a> {
     ) -> Result<Vec<FailureCause>, ServiceError> {
         let causes = self.read_causes(caller, self.execution(caller, id).await?).await?;
         for cause in causes.iter().filter(|cause| !cause.output.is_empty()) {
-            self.audit_service().note_execution_read(caller, &cause.rows[0], false);
+            self.note_execution_read(caller, &cause.rows[0], false);
         }
         Ok(causes)
     }

@@ -16,9 +16,7 @@ use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::parameter_kinds::{ParameterKind, keeping_execution};
 use escapement_domain::tasks::parameters::{Parameter, by_name};
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_executor::ParameterSchema;
 use escapement_formats::json::{self, Field, Fields, ValidationError, ValidationErrors, read, shown};
-use escapement_task_files::tasks::given_values;
 use utoipa::ToSchema;
 
 use super::ExecutionService;
@@ -27,8 +25,7 @@ use crate::Service;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::ExecutionRow;
-
-type Values = BTreeMap<String, Json>;
+use crate::tasks::waiting_jobs::{Values, misfit, validated};
 
 /// The fields that [`RetryCorrection::take`] reads.
 pub(crate) const CORRECTION_FIELDS: [&str; 4] = ["parameters", "unset", "latest", "again"];
@@ -144,38 +141,6 @@ fn sealed(values: Values) -> Sealed {
     Sealed::in_clear(Json::Object(values).to_string().into_bytes())
 }
 
-/// Validates some values, and returns them as a start would store them.
-fn validated(declared: &BTreeMap<String, Parameter>, values: Values) -> Result<Values, Vec<ValidationError>> {
-    let text = Json::Object(values).to_string();
-    let node = json::parse(text.as_bytes()).map_err(|error| {
-        vec![ValidationError { pointer: "/parameters".into(), detail: error.to_string() }]
-    })?;
-    Ok(by_name(given_values(declared, node)?.as_ref()))
-}
-
-/// Why a job with these values could not run with these parameters.
-pub(crate) fn misfit(declared: &BTreeMap<String, Parameter>, mut values: Values) -> Option<String> {
-    if let Some(name) = values.keys().find(|name| !declared.contains_key(*name)) {
-        return Some(format!("it has a value for `{name}`, which the task no longer declares"));
-    }
-    let is_lacking = |(name, it): &(&String, &Parameter)| {
-        it.default.is_none() && it.from.is_none() && !values.contains_key(*name)
-    };
-    if let Some((name, _)) = declared.iter().find(is_lacking) {
-        return Some(format!("it has no value for `{name}`, which has no default"));
-    }
-    // A start has checked these, and nobody may give them again.
-    let is_kept = |name: &String, value: &Json| {
-        let is_special = ParameterKind::of(&declared[name]) != ParameterKind::Plain;
-        is_special
-            && ParameterSchema::cached(&declared[name].schema)
-                .is_ok_and(|it| it.check(&value.to_string()).is_ok())
-    };
-    values.retain(|name, value| !is_kept(name, value));
-    let first = validated(declared, values).err()?.into_iter().next()?;
-    Some(format!("its value at `{}` is invalid: {}", first.pointer, first.detail))
-}
-
 /// The binding of a retry, and the parameters whose values differ from those of the job.
 pub(crate) struct CorrectedBinding {
     pub(crate) binding: Option<Arc<ExecutionInputs>>,
@@ -220,10 +185,7 @@ impl ExecutionService<'_> {
         }
         let own = self.correction.as_deref().filter(|_| row.calling_run().is_none());
         if own.is_some() {
-            caller.may_start(
-                StartSource::Manual,
-                self.task_service().find_task(caller.tenant(), row.task).as_ref(),
-            )?;
+            caller.may_start(StartSource::Manual, self.find_task(caller.tenant(), row.task).as_ref())?;
         }
         let own = own.filter(|correction| correction.changes_values());
         let is_redefined = version != row.task_version;

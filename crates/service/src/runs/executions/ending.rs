@@ -54,7 +54,7 @@ impl<'a> ExecutionService<'a> {
             () = async { while leadership.changed().await.is_ok() {} } => return Ok(row),
         }
         self.await_folded(machine.applied()).await?;
-        self.access_service().require_still_readable(caller, row.task)?;
+        self.require_still_readable(caller, row.task)?;
         let row = self.find_execution(caller, row.id)?;
         Ok(self.workflow_service().with_whole_item(&row).unwrap_or(row))
     }

@@ -12,10 +12,10 @@ use escapement_security::Permission;
 
 use super::ExecutionService;
 use super::causes::OutputTail;
-use crate::admin::access::ScopedNames;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::ExecutionRow;
+use crate::context::scope::ScopedNames;
 
 /// The last lines of an example's output that are shown.
 const TRACEBACK_LINES: usize = 40;
@@ -73,7 +73,7 @@ impl<'a> ExecutionService<'a> {
     ) -> Result<FailureGroups, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
-        self.access_service().require_readable(caller, task)?;
+        self.require_readable(caller, task)?;
         let tenant = self.tenant_number(caller.tenant()).ok_or(ServiceError::NoSuchTask)?;
 
         let mut filter = ExecutionFilter::failures_of(task);
@@ -83,7 +83,7 @@ impl<'a> ExecutionService<'a> {
         let counts = self
             .offload(caller.tenant(), move |it| it.deps.read_models.count_causes(tenant, &counted))
             .await?;
-        if counts.total == 0 && self.task_service().find_task(caller.tenant(), task).is_none() {
+        if counts.total == 0 && self.find_task(caller.tenant(), task).is_none() {
             return Err(ServiceError::NoSuchTask);
         }
 
@@ -155,7 +155,7 @@ impl<'a> ExecutionService<'a> {
         let tails = self.output_tails(caller, &rows, TRACEBACK_LINES).await;
         for (row, tail) in rows.iter().zip(&tails) {
             if !tail.lines.is_empty() {
-                self.audit_service().note_execution_read(caller, row, false);
+                self.note_execution_read(caller, row, false);
             }
         }
         Ok(tails)

@@ -83,7 +83,7 @@ impl<'a> ExecutionService<'a> {
         after: Option<OutputCursor>,
     ) -> Result<OutputFollower, ServiceError> {
         let row = self.execution(caller, id).await?;
-        self.audit_service().note_execution_read(caller, &row, false);
+        self.note_execution_read(caller, &row, false);
         let is_withheld = self.is_output_withheld(caller, &row).await?;
         let service = self.0.clone();
         let caller = caller.clone();
@@ -114,7 +114,7 @@ impl OutputFollower {
     pub async fn next(&mut self) -> Result<Option<OutputUpdate>, ServiceError> {
         let mut quiet = Box::pin(tokio::time::sleep(KEEP_ALIVE));
         while !self.is_finished {
-            self.service.access_service().require_still_readable(&self.caller, self.row.task)?;
+            self.service.require_still_readable(&self.caller, self.row.task)?;
             let lines = self.read().await?;
             if !lines.is_empty() {
                 return Ok(Some(OutputUpdate::Lines(lines)));
@@ -168,17 +168,18 @@ impl OutputFollower {
             }
             let query =
                 OutputQuery { execution: self.row.id, attempt: number, node, after, limit: LINES_PER_BATCH };
-            let read = match self.service.shard_service().read_output(self.tenant, &attempt, query).await {
-                Ok(found) if found.is_uploaded_again => {
-                    if self.uploaded_again.replace(number) != Some(number) && after.is_some() {
-                        return Ok(vec![self.restart(number, node)]);
+            let read =
+                match self.service.attempt_file_service().read_output(self.tenant, &attempt, query).await {
+                    Ok(found) if found.is_uploaded_again => {
+                        if self.uploaded_again.replace(number) != Some(number) && after.is_some() {
+                            return Ok(vec![self.restart(number, node)]);
+                        }
+                        Ok(found.page)
                     }
-                    Ok(found.page)
-                }
-                // The cursor does not apply to the part that the source stored.
-                Ok(_) if self.uploaded_again == Some(number) => Err(HistoryError::Elsewhere),
-                read => read.map(|found| found.page),
-            };
+                    // The cursor does not apply to the part that the source stored.
+                    Ok(_) if self.uploaded_again == Some(number) => Err(HistoryError::Elsewhere),
+                    read => read.map(|found| found.page),
+                };
             match read {
                 Ok(page) if !page.lines.is_empty() => {
                     self.after = page.places.last().copied().or(self.after);
@@ -264,7 +265,7 @@ impl OutputFollower {
             return Err(ServiceError::Stopped { reason: "the Raft log has shut down".into() });
         }
         // The row no longer changes. The client reconnects, and is forwarded to the tenant's shard.
-        if self.service.shard_service().has_departed(self.tenant) {
+        if self.service.attempt_file_service().has_departed(self.tenant) {
             return Err(ServiceError::Rejected(ShardRejection::NotHere.into()));
         }
         let found = deps.read_models.execution(self.tenant, self.row.id)?;
@@ -299,7 +300,7 @@ pub(crate) fn unreachable_notice(service: &Service, tenant: TenantId, attempt: &
         attempt: number,
         at: attempt.started_at,
         stream: LineStream::System,
-        text: match service.shard_service().is_moved_attempt(tenant, attempt.token) {
+        text: match service.attempt_file_service().is_moved_attempt(tenant, attempt.token) {
             true => format!("the output of attempt {number} may be on a node that does not respond"),
             false => format!("the output of attempt {number} is on node {node}, which does not respond"),
         },

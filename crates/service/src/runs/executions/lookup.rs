@@ -33,9 +33,8 @@ impl<'a> ExecutionService<'a> {
     ) -> Result<Option<Arc<ExecutionRow>>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
-        let last = self.task_service().find_task(caller.tenant(), task).map(|task| task.activity.last_number);
-        let may_exist =
-            last.is_none_or(|last| number <= last) && self.access_service().reaches_task(caller, task);
+        let last = self.find_task(caller.tenant(), task).map(|task| task.activity.last_number);
+        let may_exist = last.is_none_or(|last| number <= last) && self.reaches_task(caller, task);
         let Some(tenant) = self.tenant_number(caller.tenant()).filter(|_| may_exist) else { return Ok(None) };
         self.offload(caller.tenant(), move |it| it.execution_service().search_number(tenant, task, number))
             .await

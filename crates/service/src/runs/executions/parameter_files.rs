@@ -111,7 +111,7 @@ impl InputFinder<'_> {
         value: &Json,
     ) -> Result<Result<ArtifactView, String>, ServiceError> {
         if let Some(upload) = Upload::of(value).filter(|upload| given.uploads.contains(upload)) {
-            let node = self.service.gateway.dependencies()?.node;
+            let node = self.service.stores()?.node;
             let file = Artifact::new("file", upload.bytes, upload.sha256);
             return Ok(Ok(
                 ArtifactView::of_list(node, upload_key(given.tenant, upload), 1, &[file]).remove(0)

@@ -56,10 +56,8 @@ impl<'a> ExecutionService<'a> {
             if found.len() == limit {
                 break;
             }
-            let fails = |task| {
-                self.task_service().find_task(caller.tenant(), task).is_some_and(|task| task.failures > 0)
-            };
-            if seen.insert(task) && self.access_service().reaches_task(caller, task) && fails(task) {
+            let fails = |task| self.find_task(caller.tenant(), task).is_some_and(|task| task.failures > 0);
+            if seen.insert(task) && self.reaches_task(caller, task) && fails(task) {
                 found.extend(self.deps.read_models.execution(tenant, execution)?);
             }
         }
@@ -88,9 +86,7 @@ impl<'a> ExecutionService<'a> {
             merged.next = merged.next.max(page.next);
         }
         // Beyond the newest cursor, one of the statuses has not been read.
-        merged.items.retain(|row| {
-            Some(row.id) >= merged.next && self.access_service().reaches_task(caller, row.task)
-        });
+        merged.items.retain(|row| Some(row.id) >= merged.next && self.reaches_task(caller, row.task));
         merged.items.shared_sort_by_key(|row| std::cmp::Reverse(row.id));
         merged.items.dedup_by_key(|row| row.id);
         if merged.items.len() > query.limit {

@@ -12,11 +12,11 @@ use escapement_security::Permission;
 use serde_json::Value;
 
 use super::ExecutionService;
-use crate::admin::access::builtin_rights::parameters_of;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::{AttemptRow, ExecutionRow, LineStream, OutputLine};
 use crate::tasks::authorship::label_limit;
+use crate::tasks::builtin_rights::parameters_of;
 
 /// The line that a caller gets in place of an attempt's output.
 pub(crate) fn withheld_notice(attempt: &AttemptRow) -> OutputLine {
@@ -52,7 +52,7 @@ impl ExecutionService<'_> {
         if caller.may(Permission::Audit).is_ok() && label_limit(&caller.principal).is_empty() {
             return Ok(false);
         }
-        let definition = match self.task_service().find_task(caller.tenant(), row.task) {
+        let definition = match self.find_task(caller.tenant(), row.task) {
             Some(task) if task.version == row.task_version => {
                 if task.rules.requirement != Requirement::Builtin && !task.rules.is_workflow() {
                     return Ok(false);

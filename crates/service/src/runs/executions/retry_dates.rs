@@ -56,7 +56,7 @@ impl ExecutionService<'_> {
         let may_be_listed = matches!(row.occurrence, Occurrence::After { .. } | Occurrence::Joined { .. })
             && row.role().is_regular();
         let ledger = self.ledger_service();
-        let closure = match self.task_service().find_task(caller.tenant(), row.task) {
+        let closure = match self.find_task(caller.tenant(), row.task) {
             _ if self.wants_again() => None,
             Some(task) if is_due => ledger.closure(caller.tenant(), &task, row.scheduled_at)?,
             Some(task) if may_be_listed => {

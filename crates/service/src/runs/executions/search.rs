@@ -188,7 +188,7 @@ impl<'a> ExecutionService<'a> {
         let reader = caller.clone();
         let filter = filter.clone();
         let search = move |service: &Service| {
-            let reaches = |task| service.access_service().reaches_task(&reader, task);
+            let reaches = |task| service.reaches_task(&reader, task);
             service.deps.read_models.search(tenant, &filter, step, &reaches).map(|mut matches| {
                 let executions = service.execution_service();
                 matches.found.retain(|(id, _)| executions.matches_blocked(&filter, *id));

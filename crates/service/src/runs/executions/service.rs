@@ -12,6 +12,7 @@ use escapement_domain::hosts::instance::InstanceRequest;
 use escapement_domain::messages::command::{Reopening, Request};
 use escapement_domain::messages::event::SkipReason;
 use escapement_domain::messages::response::Rejection;
+use escapement_domain::placement::Condition;
 use escapement_domain::starts::StartSource;
 use escapement_security::Permission;
 
@@ -88,7 +89,7 @@ impl<'a> ExecutionService<'a> {
         let mut query = *query;
         loop {
             let mut page = self.deps.read_models.executions(tenant, &query)?;
-            page.items.retain(|row| self.access_service().reaches_task(caller, row.task));
+            page.items.retain(|row| self.reaches_task(caller, row.task));
             // Skip empty pages, so that a match is found however many rows before it are filtered out.
             if !page.items.is_empty() || page.next.is_none() {
                 return Ok(page);
@@ -163,19 +164,8 @@ impl<'a> ExecutionService<'a> {
         id: ExecutionId,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
         let row = self.find_execution(caller, id)?;
-        self.access_service()
-            .require_readable(caller, row.task)
-            .map_err(|_| ServiceError::NoSuchExecution)?;
+        self.require_readable(caller, row.task).map_err(|_| ServiceError::NoSuchExecution)?;
         Ok(row)
-    }
-
-    pub(crate) fn find_execution(
-        self,
-        caller: &Caller,
-        id: ExecutionId,
-    ) -> Result<Arc<ExecutionRow>, ServiceError> {
-        let tenant = self.tenant_number(caller.tenant()).ok_or(ServiceError::NoSuchExecution)?;
-        self.deps.read_models.execution(tenant, id)?.ok_or(ServiceError::NoSuchExecution)
     }
 
     /// Reads the output of an execution's attempts, in order.
@@ -192,7 +182,7 @@ impl<'a> ExecutionService<'a> {
         let row = self.execution(caller, id).await?;
         let page = self.read_logs(caller, &row, query).await?;
         if !page.items.is_empty() {
-            self.audit_service().note_execution_read(caller, &row, false);
+            self.note_execution_read(caller, &row, false);
         }
         Ok(page)
     }
@@ -235,7 +225,7 @@ impl<'a> ExecutionService<'a> {
                 | AttemptWorker::OutsideWithOutput { stored_on: node, .. }
                 | AttemptWorker::Agent { stored_on: Some(node), .. } => {
                     let output = OutputQuery { execution: id, attempt: attempt.number, node, after, limit };
-                    self.shard_service()
+                    self.attempt_file_service()
                         .read_output(row.tenant, attempt, output)
                         .await
                         .map(|found| found.page)
@@ -411,17 +401,10 @@ impl<'a> ExecutionService<'a> {
         Ok(task)
     }
 
-    pub(crate) fn open_task_of(self, caller: &Caller, id: ExecutionId) -> Option<TaskId> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            replica.execution(id).filter(|open| open.tenant == tenant).map(|open| open.task)
-        })
-    }
-
     /// Requires the right to operate a task. Editors have it for their own tasks; a deleted task requires an
     /// operator.
     pub(crate) fn may_operate(self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
-        caller.may_operate_task(self.task_service().find_task(caller.tenant(), task).as_ref())
+        caller.may_operate_task(self.find_task(caller.tenant(), task).as_ref())
     }
 
     /// Requires the right to cancel and retry an execution: that to operate its task, or to start it if the caller
@@ -430,7 +413,7 @@ impl<'a> ExecutionService<'a> {
     /// # Errors
     /// [`ServiceError::Denied`] or [`ServiceError::Forbidden`].
     pub fn may_control(self, caller: &Caller, row: &ExecutionRow) -> Result<(), ServiceError> {
-        let task = self.task_service().find_task(caller.tenant(), row.task);
+        let task = self.find_task(caller.tenant(), row.task);
         if caller.may_operate_task(task.as_ref()).is_ok() {
             return Ok(());
         }
@@ -460,7 +443,14 @@ impl<'a> ExecutionService<'a> {
             by_status: Status::ALL.into_iter().map(|status| (status, statistics.count(status))).collect(),
             lateness_p50_ms: statistics.lateness(500).map(|span| span.0),
             lateness_p99_ms: statistics.lateness(990).map(|span| span.0),
-            workers: self.worker_service().workers_ready(),
+            workers: self.workers_ready(),
+        })
+    }
+
+    /// The number of workers that accept new work.
+    fn workers_ready(self) -> usize {
+        self.deps.machine.read(|replica| {
+            replica.workers().values().filter(|worker| worker.condition == Condition::Ready).count()
         })
     }
 }

@@ -87,7 +87,7 @@ impl<'a> ExecutionService<'a> {
                 own.find_map(|record| record.event.task())
             }
         };
-        Ok(task.is_some_and(|task| self.access_service().reaches_task(caller, task)))
+        Ok(task.is_some_and(|task| self.reaches_task(caller, task)))
     }
 
     fn search_start(

@@ -26,13 +26,13 @@ use escapement_security::Principal;
 use escapement_security::webhook::{WebhookError, WebhookRequest};
 
 use super::HookService;
-use super::input::TYPE_PLACEHOLDER;
 use super::payload::{execution_pointers, filter_pointers, reduce};
 use super::sender::{Message, subject_of};
 use super::service::no_such_hook;
 use crate::context::caller::{Caller, Consistency};
 use crate::context::error::ServiceError;
 use crate::runs::workflows::publications::Published;
+use crate::tasks::relations::TYPE_PLACEHOLDER;
 
 /// The result of an authentic delivery.
 #[derive(Clone, Debug)]

@@ -12,10 +12,10 @@ use escapement_security::webhook::check_secret;
 use escapement_task_files::tasks::check_name;
 use utoipa::ToSchema;
 
+use crate::tasks::relations::TYPE_PLACEHOLDER;
+
 /// Stands for the stored secret, in responses and requests.
 pub const MASK: &str = "***";
-/// Stands for the sender's event type in the name of the event.
-pub(super) const TYPE_PLACEHOLDER: &str = "{type}";
 /// The length of a sender's event type, in bytes.
 pub(super) const TYPE_BYTES_MAX: usize = 128;
 const TYPES_MAX: usize = 100;
@@ -102,15 +102,6 @@ pub fn hook(node: Node<'_>) -> Result<HookDefinition, Vec<ValidationError>> {
     match hook.secret_error() {
         Some(detail) => Err(vec![ValidationError { pointer: "/secret".into(), detail }]),
         None => Ok(hook),
-    }
-}
-
-/// Whether a hook with this `event` can publish an event of this name.
-#[must_use]
-pub(crate) fn may_publish(pattern: &str, event: &str) -> bool {
-    match pattern.split_once(TYPE_PLACEHOLDER) {
-        Some((before, after)) => event.strip_prefix(before).is_some_and(|rest| rest.ends_with(after)),
-        None => pattern == event,
     }
 }
 

@@ -20,8 +20,8 @@ use super::HookService;
 use super::input::{HookDefinition, MASK, hook_name, referenced_secret};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
-use crate::tasks::secrets::key_rotation::decryption_error;
 use crate::tasks::secrets::service as secrets;
+use crate::tasks::secrets::service::decryption_error;
 
 /// A hook as a caller may see it.
 #[derive(Clone, Debug)]

@@ -97,7 +97,7 @@ impl StartService<'_> {
             if let Some(call) = planned.step.call() {
                 pending.add(replica, step);
                 if !is_clean_up {
-                    self.check_author(replica, &pending.tenant, call)?;
+                    self.task_service().check_author(replica, &pending.tenant, call)?;
                 }
             }
             // A run that has acted was allowed to, and cleans up whatever has become of its callers' rights.

@@ -27,14 +27,14 @@ impl TestResultService<'_> {
 
     /// Whether a task, or one that it calls, has results. May return a false positive.
     pub(super) fn leads_to_results(self, caller: &Caller, id: TaskId, seen: &mut BTreeSet<TaskId>) -> bool {
-        if !self.access_service().reaches_task(caller, id) || !seen.insert(id) {
+        if !self.reaches_task(caller, id) || !seen.insert(id) {
             return false;
         }
         if seen.len() > TASKS_MAX || self.has_results(caller, id) {
             return true;
         }
 
-        let Some(task) = self.task_service().find_task(caller.tenant(), id) else { return false };
+        let Some(task) = self.find_task(caller.tenant(), id) else { return false };
         let Ok(definition) = task.definition.open_definition() else { return false };
         let mut steps = definition.action.steps().iter();
         steps.any(|step| step.call().is_some_and(|call| self.leads_to_results(caller, call.task, seen)))
@@ -59,7 +59,7 @@ impl TestResultService<'_> {
                 add_call(&mut added, member, called);
                 // Once for each task, so that a matrix of calls does not flood the log.
                 if noted.insert(member.row.task) {
-                    self.audit_service().note_execution_read(caller, &member.row, true);
+                    self.note_execution_read(caller, &member.row, true);
                 }
             }
         }

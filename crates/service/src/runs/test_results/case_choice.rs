@@ -41,7 +41,7 @@ fn similar<'n>(text: &str, cases: &[(&'n str, &'n str)]) -> Vec<&'n str> {
 }
 
 fn listed(names: &[&str]) -> String {
-    crate::context::listing::listed(names.iter().map(|name| format!("`{name}`")), CANDIDATES_MAX)
+    crate::context::wording::listed(names.iter().map(|name| format!("`{name}`")), CANDIDATES_MAX)
 }
 
 /// The full name that a text stands for, among pairs of a name and a full name. The error has the candidates, and calls

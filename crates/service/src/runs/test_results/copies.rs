@@ -77,7 +77,7 @@ impl<'a> TestResultService<'a> {
         let groups =
             self.groups_of(&name, &row, &mut Budget::for_recording(self.clock().monotonic())).await?;
         for file in files_of(&row, &groups) {
-            let is_local = self.gateway.dependencies().is_ok_and(|own| own.node == file.view.node);
+            let is_local = self.stores().is_ok_and(|own| own.node == file.view.node);
             if is_local || self.result_copies.compressed(&file).is_some() || !self.is_unrecorded(file.run) {
                 continue;
             }

@@ -177,9 +177,9 @@ impl<'a> TestResultService<'a> {
     ) -> Result<Vec<Exemption>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        self.access_service().require_readable(caller, task)?;
+        self.require_readable(caller, task)?;
 
-        let task = self.task_service().find_task(caller.tenant(), task).ok_or(ServiceError::NoSuchTask)?;
+        let task = self.find_task(caller.tenant(), task).ok_or(ServiceError::NoSuchTask)?;
         let mut all = task.activity.carryover.exemptions.all().to_vec();
         all.retain(|it| it.is_in_force(self.now().minus(EXPIRED_LISTED)));
         Ok(all)
@@ -204,8 +204,7 @@ impl<'a> TestResultService<'a> {
 
         let runs = if wanted.run.is_some() { EXECUTIONS_MAX } else { EXECUTIONS_DEFAULT };
         let query = self.latest(caller, task, runs).await?;
-        let action =
-            self.task_service().require_task(caller, task).await?.definition.open_definition()?.action;
+        let action = self.require_task(caller, task).await?.definition.open_definition()?.action;
         let find =
             move |window: Window| name.in_history(&window, &known, &action).map_err(|why| name.fault(&why));
         let (target, number) = self.over_window(caller, query, 1, find).await?.map_err(invalid)?;
@@ -217,7 +216,7 @@ impl<'a> TestResultService<'a> {
         // Another request may have ended it already.
         exemption.by = caller.principal.subject.as_str().into();
         exemption.since = self.now();
-        let task = self.task_service().find_task(caller.tenant(), task);
+        let task = self.find_task(caller.tenant(), task);
         let stored = task.and_then(|task| task.activity.carryover.exemptions.get(&exemption.target).cloned());
         Ok(stored.unwrap_or(exemption))
     }
@@ -254,7 +253,7 @@ impl<'a> TestResultService<'a> {
 
     async fn operable_exemptions(self, caller: &Caller, task: TaskId) -> Result<Exemptions, ServiceError> {
         self.await_history(caller.consistency).await?;
-        let task = self.task_service().require_task(caller, task).await?;
+        let task = self.require_task(caller, task).await?;
         caller.may_operate_task(&task)?;
         Ok(task.activity.carryover.exemptions.clone())
     }
@@ -263,7 +262,7 @@ impl<'a> TestResultService<'a> {
     fn whole_run(self, caller: &Caller, name: TargetName) -> TargetName {
         if let TargetName::Run(text) = &name
             && let Ok(id) = text.parse()
-            && let Ok(row) = self.execution_service().find_execution(caller, id)
+            && let Ok(row) = self.find_execution(caller, id)
             && let Occurrence::Step { run, .. } = row.occurrence
         {
             return TargetName::Run(run.to_string());

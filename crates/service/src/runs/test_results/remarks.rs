@@ -110,7 +110,7 @@ impl RunRemarks {
 
 /// The first names, and the number of the others.
 pub(super) fn listed(names: &[String]) -> String {
-    crate::context::listing::listed(names.iter(), NAMED_CASES_MAX)
+    crate::context::wording::listed(names.iter(), NAMED_CASES_MAX)
 }
 
 /// Adds to each run what its other records, the runs before it and the exemptions say about it.

@@ -50,7 +50,7 @@ impl<'a> TestResultService<'a> {
     /// Whether a task has `junit`, or has ever had results.
     #[must_use]
     pub fn has_results(self, caller: &Caller, task: TaskId) -> bool {
-        self.task_service().find_task(caller.tenant(), task).is_some_and(|task| {
+        self.find_task(caller.tenant(), task).is_some_and(|task| {
             task.activity.tests.is_some()
                 || task.definition.open_definition().is_ok_and(|it| has_junit(&it.action))
         })
@@ -102,7 +102,7 @@ impl<'a> TestResultService<'a> {
         self.add_calls(caller, &tree, &mut tests, &mut budget).await?;
 
         if self.may_have_results(caller, &row) {
-            self.audit_service().note_execution_read(caller, &row, true);
+            self.note_execution_read(caller, &row, true);
         }
         budget.explain(&mut tests);
         Ok(tests)
@@ -173,7 +173,7 @@ impl<'a> TestResultService<'a> {
         // The history has approximate durations, so the files are used as far as they are at hand.
         let mut budget = self.budget(4);
         for (run, results) in runs.iter_mut().filter(|(_, results)| !results.is_empty()) {
-            let Ok(row) = self.execution_service().find_execution(caller, *run) else { break };
+            let Ok(row) = self.find_execution(caller, *run) else { break };
             let tests = self.load_files(caller.tenant(), &row, None, &mut budget).await?;
             let Some(Loaded { tests, .. }) = tests.filter(|_| !budget.has_missing && !budget.is_exhausted)
             else {
@@ -237,7 +237,7 @@ impl<'a> TestResultService<'a> {
     ) -> Result<ExecutionQuery, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
-        self.access_service().require_readable(caller, task)?;
+        self.require_readable(caller, task)?;
         Ok(ExecutionQuery { task: Some(task), ..ExecutionQuery::newest(executions.min(EXECUTIONS_MAX)) })
     }
 
@@ -262,7 +262,7 @@ impl<'a> TestResultService<'a> {
         query: ExecutionQuery,
         mut budget: Budget,
     ) -> Result<Window, ServiceError> {
-        let task = query.task.and_then(|task| self.task_service().find_task(caller.tenant(), task));
+        let task = query.task.and_then(|task| self.find_task(caller.tenant(), task));
         let task = task.ok_or(ServiceError::NoSuchTask)?;
         let (tenant, head) = (task.tenant, self.head(task.tenant, task.id));
         // The callers have already caught up with the leader.

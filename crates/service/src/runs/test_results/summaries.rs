@@ -16,7 +16,7 @@ use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::offloading::LargeRead;
 use crate::context::read_models::{ExecutionQuery, ExecutionRow, TimeWindow};
-use crate::insight::reports::format_time;
+use crate::context::wording::format_time;
 
 /// Tasks of a report that are checked for results.
 const REPORT_CANDIDATES_MAX: usize = 10_000;
@@ -116,7 +116,7 @@ impl<'a> TestResultService<'a> {
     ) -> Result<Vec<(String, Vec<String>)>, ServiceError> {
         let mut tested = Vec::new();
         for task in tasks.iter().take(REPORT_CANDIDATES_MAX) {
-            let name = || self.access_service().visible_name(caller, *task);
+            let name = || self.visible_name(caller, *task);
             tested.extend(self.has_results(caller, *task).then(name).flatten().map(|name| (*task, name)));
             tokio::task::coop::consume_budget().await;
         }

@@ -30,59 +30,17 @@ use escapement_domain::workflows::{
 use escapement_formats::json::{self, ValidationError, shown};
 use escapement_security::{Permission, Role};
 use escapement_task_files::tasks::approval_values;
-use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::WorkflowService;
 use super::approval_input::DecisionInput;
-use crate::admin::access::approvers::{has_role, vouched_roles};
 use crate::context::caller::Caller;
-use crate::context::error::ServiceError;
+use crate::context::error::{ApprovalError, RecordedDecision, ServiceError};
 use crate::context::read_models::ExecutionRow;
 use crate::runs::executions::call_tree::CallTree;
+use crate::runs::workflows::approvers::{has_role, vouched_roles};
 
 const NOT_WAITING: Rejection = Rejection::Workflow(WorkflowRejection::NoApproval, Since);
-
-/// Why the service refuses a decision.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum ApprovalError {
-    /// The caller lacks the step's role.
-    #[error("deciding this approval requires the role `{}`", shown(role))]
-    RoleRequired {
-        /// The role.
-        role: String,
-    },
-    /// The caller reviewed something else.
-    #[error(
-        "this approval has another digest: its definition, parameters or artifacts differ; review it again"
-    )]
-    DigestMismatch,
-    /// Somebody else has decided, or the caller has decided otherwise.
-    #[error("this step was already {} by {} at {}", .0.decision, .0.approver, .0.decided_at)]
-    Decided(Box<RecordedDecision>),
-}
-
-/// A decision, as the result of the approval's execution has it.
-#[derive(Clone, Debug, Deserialize)]
-pub struct RecordedDecision {
-    /// `approved` or `rejected`.
-    pub decision: String,
-    /// Who decided.
-    pub approver: String,
-    /// When.
-    pub decided_at: String,
-    /// The approver's comment.
-    pub comment: Option<String>,
-    /// The digest of what was decided on.
-    pub digest: String,
-    /// The position of the decision's record in the tenant's hash chain.
-    pub audit_seq: u64,
-    /// The values of the approval's parameters, if it has any and was granted.
-    pub parameters: Option<Box<RawValue>>,
-    /// Whether an earlier request has recorded it.
-    #[serde(skip)]
-    pub is_repeated: bool,
-}
 
 impl RecordedDecision {
     /// The decision on an execution, if it is an approval that has one.

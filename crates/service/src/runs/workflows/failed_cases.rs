@@ -118,7 +118,7 @@ impl<'a> WorkflowService<'a> {
     ) -> Result<bool, ServiceError> {
         // An execution without steps keeps its items in any retry.
         let Some(workflow) = &mut request.workflow else { return Ok(request.retry_items.is_some()) };
-        let run = self.execution_service().find_execution(caller, request.execution)?;
+        let run = self.find_execution(caller, request.execution)?;
         let (steps, mut has_items) = (self.steps_of(caller, &run, None).await?, false);
         let plan = if has_from { None } else { self.plan_of(&run).await? };
         for kept in workflow.steps.iter_mut().filter(|kept| kept.status != Some(Status::Succeeded)) {

@@ -20,7 +20,7 @@ impl WorkflowService<'_> {
         let keeps_work =
             kept.iter().any(|it| it.status == Some(Status::Succeeded) || !it.succeeded.is_empty());
         for (pool, member) in run.options().members.iter().filter(|_| keeps_work).flat_map(|it| it.iter()) {
-            let members = self.limit_service().members(caller, &ConcurrencyLimit::Pool(pool.clone()));
+            let members = self.pool_members(caller, &ConcurrencyLimit::Pool(pool.clone()));
             let (obstacle, advice) = if members.held.contains_key(member) {
                 ("another execution has it now", "retry when it is free, ")
             } else if !members.all.contains(member) {

@@ -2,6 +2,8 @@
 
 pub mod approval_input;
 pub mod approvals;
+pub(crate) mod approvers;
+pub(crate) mod cancellations;
 pub mod clean_up;
 mod failed_cases;
 pub mod host_grid;

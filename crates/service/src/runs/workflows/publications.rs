@@ -86,10 +86,7 @@ impl<'a> WorkflowService<'a> {
         let mut failed = Vec::new();
         let mut skipped = Vec::new();
         for Unstarted { task, execution, cause } in unstarted {
-            let name = caller
-                .may(Permission::Read)
-                .ok()
-                .and_then(|()| self.access_service().visible_name(caller, task));
+            let name = caller.may(Permission::Read).ok().and_then(|()| self.visible_name(caller, task));
             let (list, reason) = match cause {
                 UnstartedCause::Skipped(reason) => (&mut skipped, reason.explanation().into_owned()),
                 // The error quotes the task's filter.
@@ -106,8 +103,7 @@ impl<'a> WorkflowService<'a> {
         if !matches!(row.occurrence, Occurrence::Event(_)) || row.attempt > 0 {
             return Ok(());
         }
-        let task =
-            self.task_service().find_task(caller.tenant(), row.task).ok_or(ServiceError::NoSuchTask)?;
+        let task = self.find_task(caller.tenant(), row.task).ok_or(ServiceError::NoSuchTask)?;
         let cause = self.cause_of(row)?.and_then(|cause| Json::parse(cause.text()?));
         let result = task.rules.listens.as_ref().zip(cause.as_ref()).and_then(|(listens, cause)| {
             let Json::Text(name) = cause.at("/event/name")? else { return None };

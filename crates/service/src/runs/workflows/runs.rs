@@ -209,14 +209,11 @@ impl<'a> WorkflowService<'a> {
                         || self.execution_service().may_control(caller, row).is_ok()
                 }
                 None => caller
-                    .may_start(
-                        StartSource::Retry,
-                        self.task_service().find_task(caller.tenant(), task).as_ref(),
-                    )
+                    .may_start(StartSource::Retry, self.find_task(caller.tenant(), task).as_ref())
                     .is_ok(),
             };
             if !is_allowed {
-                let name = self.access_service().visible_name(caller, task);
+                let name = self.visible_name(caller, task);
                 let named = name.map_or_else(|| "a task".into(), |name| format!("the task `{name}`"));
                 let reason = format!(
                     "the run includes {named}, which you may not operate: ask an operator, or use `escapement \
@@ -359,11 +356,11 @@ impl<'a> WorkflowService<'a> {
         let status = self.status_of(&rows);
         let step = |task: TaskId| StepView {
             task,
-            name: self.access_service().visible_name(caller, task),
+            name: self.visible_name(caller, task),
             row: rows.last.get(&task).cloned(),
             after: links.get(&task).cloned().flatten().map_or_else(Vec::new, |after| after.tasks.clone()),
         };
-        let is_visible = |task: &TaskId| self.access_service().require_readable(caller, *task).is_ok();
+        let is_visible = |task: &TaskId| self.require_readable(caller, *task).is_ok();
         let finished = rows.last.values().filter_map(|row| row.finished_at).max();
         Ok(RunView {
             id: rows.first.id,

@@ -26,15 +26,15 @@ use super::redefined_runs::Redefinition;
 use super::step_skips::recalled_end;
 use super::steps::{HostsByStep, WholeRun, WorkflowStep};
 use super::workspace_retries::check_workspace;
-use crate::admin::access::steps::StepUse;
-use crate::admin::access::task_rights::OwnedTask;
 use crate::context::caller::{Caller, Consistency};
 use crate::context::error::ServiceError;
 use crate::context::read_models::ExecutionRow;
+use crate::context::task_rights::OwnedTask;
 use crate::runs::executions::causes::{lacked_host, lacked_inputs};
 use crate::runs::executions::corrections::CORRECTION_FIELDS;
 use crate::runs::executions::retry_dates::refuse_foreign_secret;
 use crate::runs::executions::service::reopening;
+use crate::tasks::step_rights::StepUse;
 
 /// Bytes of a command that a retry may take. The rest is for the client's identity and idempotency key.
 const RETRY_BYTES_MAX: usize = COMMAND_BYTES_MAX - 4 * 1024;
@@ -236,9 +236,9 @@ impl<'a> WorkflowService<'a> {
         run: &ExecutionRow,
         (version, definition): &(u32, Sealed),
     ) -> Result<(), ServiceError> {
-        let Some(task) = self.task_service().find_task(caller.tenant(), run.task) else { return Ok(()) };
+        let Some(task) = self.find_task(caller.tenant(), run.task) else { return Ok(()) };
         let definition = definition.open_definition()?;
-        let refused = self.access_service().refused_steps(caller, StepUse::Run, &task.owner, &definition, "");
+        let refused = self.task_service().refused_steps(caller, StepUse::Run, &task.owner, &definition, "");
         let ungranted =
             caller.may_start(StartSource::Retry, OwnedTask::written(&task.owner, &definition)).err();
         let detail = refused.first().map(|error| format!("{}: {}", error.pointer, error.detail));

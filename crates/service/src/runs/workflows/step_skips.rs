@@ -68,7 +68,7 @@ impl<'a> WorkflowService<'a> {
         let as_of = self.await_history(Consistency::Linearizable).await?;
         let run = self.row_of_run(caller, id)?;
         // A runner may retry their own runs, but not leave out their work.
-        caller.may_operate_task(self.task_service().find_task(caller.tenant(), run.task).as_ref())?;
+        caller.may_operate_task(self.find_task(caller.tenant(), run.task).as_ref())?;
         self.require(Capability::StepSkips, "skipping steps").await?;
 
         if run.workflow.is_none() {

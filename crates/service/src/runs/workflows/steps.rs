@@ -181,7 +181,7 @@ impl<'a> WorkflowService<'a> {
         }
         let plan = self.plan_of(&row).await?;
         let steps = self.steps_of(caller, &row, plan.as_deref()).await?;
-        let task_name = self.access_service().visible_name(caller, row.task);
+        let task_name = self.visible_name(caller, row.task);
         Ok(Some(WorkflowView { task_name, row, steps }))
     }
 

@@ -43,7 +43,7 @@ impl<'a> LedgerService<'a> {
         let marked = self.deps.read_models.ledger_tasks(number, Some(self.now()), MARKS_MAX)?;
         let mut tasks = Vec::from_iter(marked);
         let mut health = Health { is_partial: tasks.len() >= UNHEALTHY_TASKS_MAX, ..Health::default() };
-        tasks.retain(|task| self.access_service().reaches_task(caller, *task));
+        tasks.retain(|task| self.reaches_task(caller, *task));
         tasks.truncate(UNHEALTHY_TASKS_MAX);
 
         // An empty list means nothing while the ledger is catching up.

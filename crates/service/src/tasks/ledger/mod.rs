@@ -131,18 +131,13 @@ impl<'a> LedgerService<'a> {
 
         // A misspelled name must not pass for a task without problems.
         if let Some(name) = query.task.as_deref().filter(|_| !is_known && view.tasks.is_empty()) {
-            let exists =
-                name.parse().is_ok_and(|id| self.access_service().visible_name(caller, id).is_some());
+            let exists = name.parse().is_ok_and(|id| self.visible_name(caller, id).is_some());
             if !exists {
                 return Err(ServiceError::NoTaskNamed { name: name.into() });
             }
         }
         for task in view.tasks.iter_mut().filter(|task| task.name.is_empty()) {
-            task.name = self
-                .access_service()
-                .visible_name(caller, task.task)
-                .unwrap_or_else(|| task.task.to_string())
-                .into();
+            task.name = self.visible_name(caller, task.task).unwrap_or_else(|| task.task.to_string()).into();
         }
         view.tasks.sort_by_cached_key(|task| (task.name.to_lowercase(), task.task));
         view.expected_ends = self.expected_ends(caller, &view);
@@ -187,7 +182,7 @@ impl<'a> LedgerService<'a> {
             return Err(invalid("/task", detail));
         }
 
-        tasks.retain(|task| self.access_service().reaches_task(caller, *task));
+        tasks.retain(|task| self.reaches_task(caller, *task));
         Ok(tasks.chunks(TASKS_PER_TURN).map(|batch| (tenant, batch.to_vec())).collect())
     }
 
@@ -206,6 +201,6 @@ impl<'a> LedgerService<'a> {
     /// Explains a verdict, without naming tasks that are hidden from the caller.
     #[must_use]
     pub fn reason(self, caller: &Caller, entry: &Entry) -> Option<String> {
-        entry.reason(&|task| self.access_service().visible_name(caller, task))
+        entry.reason(&|task| self.visible_name(caller, task))
     }
 }

@@ -31,8 +31,8 @@ impl<'a> LedgerService<'a> {
         reason: &str,
     ) -> Result<Entry, ServiceError> {
         self.await_history(Consistency::Linearizable).await?;
-        self.access_service().require_readable(caller, task)?;
-        match self.task_service().find_task(caller.tenant(), task) {
+        self.require_readable(caller, task)?;
+        match self.find_task(caller.tenant(), task) {
             Some(task) => caller.may_operate_task(&task)?,
             // A deleted task has no owner, so this needs the right to run everybody's tasks.
             None => caller.may_operate("")?,
@@ -72,8 +72,7 @@ impl<'a> LedgerService<'a> {
         at: Timestamp,
     ) -> Result<Option<LastExecution>, ServiceError> {
         let is_listed = self.read(caller.tenant(), |reader| reader.entry(id, at))?.flatten().is_some();
-        let last =
-            self.task_service().find_task(caller.tenant(), id).and_then(|task| task.activity.last_execution);
+        let last = self.find_task(caller.tenant(), id).and_then(|task| task.activity.last_execution);
         Ok(last.filter(|last| !is_listed && last.status.is_failure() && last.scheduled_at == at))
     }
 
@@ -85,7 +84,7 @@ impl<'a> LedgerService<'a> {
         reason: &str,
     ) -> Result<Entry, ServiceError> {
         self.require(Capability::ResolvedRuns, "resolving a run that was not scheduled").await?;
-        if self.task_service().find_task(caller.tenant(), task).is_some_and(|task| task.failures > 0) {
+        if self.find_task(caller.tenant(), task).is_some_and(|task| task.failures > 0) {
             let request =
                 Request::Resolve { task, at: run.scheduled_at, reason: reason.into(), since: Since };
             self.execute(caller, Intent::Shared(request)).await?;

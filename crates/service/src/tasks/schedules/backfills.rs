@@ -114,7 +114,7 @@ impl<'a> ScheduleService<'a> {
             // This node may not have applied the change that declared a parameter yet.
             self.barrier().await?;
         }
-        let current = self.task_service().require_task(caller, task).await?;
+        let current = self.require_task(caller, task).await?;
         caller.may_start(StartSource::Backfill, &current)?;
 
         let mut values = BackfillValues::default();
@@ -139,7 +139,7 @@ impl<'a> ScheduleService<'a> {
         values: BackfillValues,
     ) -> Result<BackfillView, ServiceError> {
         let as_of = self.await_history(Consistency::Linearizable).await?;
-        let current = self.task_service().require_task(caller, task).await?;
+        let current = self.require_task(caller, task).await?;
         let tenant = caller.tenant().to_owned();
         let plan = self.offload(caller.tenant(), move |service| {
             service.schedule_service().plan_backfill(&tenant, &current, range, values)
@@ -267,8 +267,8 @@ impl<'a> ScheduleService<'a> {
     pub async fn backfills(self, caller: &Caller, task: TaskId) -> Result<Vec<BackfillView>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        self.access_service().require_readable(caller, task)?;
-        self.task_service().find_task(caller.tenant(), task).ok_or(ServiceError::NoSuchTask)?;
+        self.require_readable(caller, task)?;
+        self.find_task(caller.tenant(), task).ok_or(ServiceError::NoSuchTask)?;
         Ok(self.find_backfills(task))
     }
 

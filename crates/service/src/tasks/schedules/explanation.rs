@@ -32,8 +32,8 @@ use super::ScheduleService;
 use super::fires::{Source, calendars_unchanged_since};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
+use crate::context::lookups::first_position;
 use crate::context::read_models::{ExecutionQuery, ExecutionRow};
-use crate::insight::audit::events::first_position;
 use crate::tasks::view::TaskState;
 use crate::tasks::wait_reasons::{Wait, waits};
 
@@ -115,9 +115,9 @@ impl<'a> ScheduleService<'a> {
     ) -> Result<Explanation, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_history(caller.consistency).await?;
-        self.access_service().require_readable(caller, id)?;
+        self.require_readable(caller, id)?;
         let tenant = self.tenant_number(caller.tenant()).ok_or(ServiceError::NoSuchTask)?;
-        let task = self.task_service().find_task(caller.tenant(), id);
+        let task = self.find_task(caller.tenant(), id);
         let now = self.now();
         let history = match (&task, at) {
             (Some(_), None) => None,
@@ -172,7 +172,7 @@ impl<'a> ScheduleService<'a> {
                 Some(replica.calendars().get(tenant, name)?.calendar.mode)
             })
         };
-        wording::schedule(definition, mode, |task| self.access_service().visible_name(caller, task))
+        wording::schedule(definition, mode, |task| self.visible_name(caller, task))
     }
 
     /// Reads the events that determine an occurrence's outcome. If the task is unchanged and the result is

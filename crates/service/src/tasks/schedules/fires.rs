@@ -32,11 +32,10 @@ use parking_lot::Mutex;
 pub(super) use self::from_state::calendars_unchanged_since;
 use self::timers::{BasesWithoutTimers, TIMERS_MAX};
 use super::ScheduleService;
-use crate::context::caller::Caller;
+use crate::context::caller::{Caller, may_audit};
 use crate::context::error::ServiceError;
 use crate::context::offloading::LargeRead;
 use crate::context::read_models::EventQuery;
-use crate::insight::audit::service::may_audit;
 
 /// Events read per batch.
 const PAGE: usize = 1_000;

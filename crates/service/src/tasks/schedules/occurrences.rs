@@ -43,8 +43,8 @@ impl<'a> ScheduleService<'a> {
     ) -> Result<Vec<(Timestamp, Override)>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        self.access_service().require_readable(caller, id)?;
-        let task = self.task_service().find_task(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
+        self.require_readable(caller, id)?;
+        let task = self.find_task(caller.tenant(), id).ok_or(ServiceError::NoSuchTask)?;
         Ok(task.activity.overrides.iter().map(|(at, change)| (*at, *change)).collect())
     }
 }

@@ -1,11 +1,9 @@
-//! Secrets and the master keys that encrypt them.
+//! Secrets, and the scopes that say which tasks may use them.
 
-pub mod key_rotation;
-pub mod master_keys;
 pub mod scopes;
 pub mod service;
 
 crate::context::feature::feature_service! {
-    /// Secrets and the master keys that encrypt them.
+    /// Secrets, and the scopes that say which tasks may use them.
     SecretService, secret_service
 }

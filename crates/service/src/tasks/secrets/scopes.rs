@@ -16,9 +16,9 @@ use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, secrets_named};
 
 use super::SecretService;
-use crate::admin::access::owner_grant::granted_labels;
 use crate::context::caller::Caller;
 use crate::tasks::authorship::{key_of, label_limit};
+use crate::tasks::owner_grant::granted_labels;
 use crate::tasks::redaction::texts_with_secrets;
 
 /// Maximum errors listed for one request, since a body can name thousands of secrets.

@@ -9,15 +9,16 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::{Accepted, Rejection};
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tenants::rules::security::StoredSecret;
 use escapement_domain::tenants::security::{SecretScope, SecurityRequest};
 use escapement_executor::SecretSource;
 use escapement_formats::json::ValidationError;
-use escapement_security::{Permission, Vault};
+use escapement_security::{KeyId, Permission, Vault, VaultError};
+use escapement_task_files::tasks::check_name;
 use serde_json::json;
 
 use super::SecretService;
-use crate::admin::access::input::secret_name;
 use crate::context::caller::{Caller, fingerprint};
 use crate::context::error::ServiceError;
 use crate::tasks::secret_values::KEY_PREFIX;
@@ -174,5 +175,21 @@ impl<'a> SecretService<'a> {
             let tenant = replica.tenant_number(caller.tenant())?;
             Some(SecretView::of(&name.into(), replica.security().secret(tenant, name)?))
         })
+    }
+}
+
+/// Validates the name of a secret.
+///
+/// # Errors
+/// A validation error that says what is allowed.
+pub fn secret_name(name: &str) -> Result<(), ValidationError> {
+    check_name("a secret", name)
+}
+
+/// Explains why a value cannot be decrypted, and names its key.
+pub(crate) fn decryption_error(value: &Sealed, locked: VaultError) -> String {
+    match (locked, KeyId::of(value)) {
+        (VaultError::NoKey | VaultError::OtherKey, Some(key)) => format!("master key {key} is missing"),
+        _ => locked.to_string(),
     }
 }

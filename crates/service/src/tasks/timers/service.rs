@@ -151,7 +151,7 @@ impl<'a> TimerService<'a> {
     /// denied, no such task, or no response.
     #[boxed('a)]
     pub async fn cancel_timer(self, caller: &Caller, task: TaskId, key: &str) -> Result<(), ServiceError> {
-        let found = self.task_service().require_task(caller, task).await?;
+        let found = self.require_task(caller, task).await?;
         caller.may_operate_task(&found)?;
         input::check_key(key)
             .map_err(|detail| invalid(vec![ValidationError { pointer: "/key".into(), detail }]))?;
@@ -206,7 +206,7 @@ impl<'a> TimerService<'a> {
     ) -> Result<T, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let tenant = self.task_service().require_task(caller, task).await?.tenant;
+        let tenant = self.require_task(caller, task).await?.tenant;
         Ok(self
             .deps
             .machine
@@ -247,7 +247,7 @@ impl<'a> TimerService<'a> {
 
     /// The parameters of a task whose timers the caller may set.
     async fn declared(self, caller: &Caller, task: TaskId) -> Result<Declared, ServiceError> {
-        let task = self.task_service().require_task(caller, task).await?;
+        let task = self.require_task(caller, task).await?;
         caller.may_start(StartSource::Timer, &task)?;
         if !task.rules.has_timers {
             return Err(rejected(TimerRejection::WrongTrigger));

@@ -66,7 +66,7 @@ impl<'a> AgentService<'a> {
         let mut rest = *query;
         for _ in 0..SCANS_MAX {
             let mut page = self.deps.read_models.executions_where(tenant, &rest, &is_wanted)?;
-            page.items.retain(|row| self.access_service().reaches_task(caller, row.task));
+            page.items.retain(|row| self.reaches_task(caller, row.task));
             rest.limit -= page.items.len();
             rest.before = page.next;
             // The ids of a run's steps are hashes, which say nothing about their order.

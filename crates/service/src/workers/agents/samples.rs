@@ -154,5 +154,5 @@ impl<'a> AgentService<'a> {
 
 /// Some of the names, if there are any.
 pub(crate) fn listed(names: &[String]) -> Option<String> {
-    (!names.is_empty()).then(|| crate::context::listing::listed(names.iter(), NAMES_SHOWN_MAX))
+    (!names.is_empty()).then(|| crate::context::wording::listed(names.iter(), NAMES_SHOWN_MAX))
 }

@@ -7,8 +7,7 @@ use escapement_actors::intent::Intent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{NodeId, TenantId};
 use escapement_domain::encoding::codec::Since;
-use escapement_domain::messages::command::{Client, Request};
-use escapement_domain::messages::response::Rejection;
+use escapement_domain::messages::command::Request;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::memory::{MemoryLimits, MemoryRequest, MemorySettings, MemoryUsage};
 use escapement_formats::json::{Field, Node, ValidationError, read, request_body};
@@ -17,9 +16,7 @@ use escapement_task_files::tasks::memory_size;
 use utoipa::ToSchema;
 
 use super::LimitService;
-use crate::Service;
-use crate::admin::cluster::configuration::node_caller;
-use crate::context::caller::Caller;
+use crate::context::caller::{Caller, node_caller};
 use crate::context::error::ServiceError;
 
 /// The largest accounts that a cluster administrator sees.
@@ -141,28 +138,6 @@ impl<'a> LimitService<'a> {
                 warnings.push(format!("{name} {state}: {pressure}; see `escapement quota memory`"));
             }
             warnings
-        })
-    }
-}
-
-impl Service {
-    /// The rejection that new work would get from a full account. The log would remember each one, so clients that keep trying
-    /// could keep the account full.
-    pub(crate) fn memory_refusal(&self, client: &Client, intent: &Intent) -> Option<Rejection> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(&client.tenant)?;
-            let pressure = replica.full_account(Some(tenant))?;
-            let rejection = match intent {
-                Intent::Shared(request) | Intent::OfTask(_, request) => {
-                    replica.check_memory(tenant, request).err()?
-                }
-                Intent::UpdateTask { .. } | Intent::ChangeTasks(_) => return None,
-                Intent::CreateTask(_)
-                | Intent::CreateTasks(_)
-                | Intent::StageTasks { .. }
-                | Intent::Backfill { .. } => Rejection::MemoryFull(pressure, Since),
-            };
-            replica.window().recall(client, Some(tenant)).is_none().then_some(rejection)
         })
     }
 }

@@ -8,7 +8,6 @@ pub mod pools;
 pub mod queues;
 pub mod quota_input;
 pub mod quotas;
-pub mod reservations;
 
 crate::context::feature::feature_service! {
     /// Pools, concurrency limits, circuit breakers, queues and quotas.

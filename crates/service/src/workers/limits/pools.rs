@@ -1,11 +1,8 @@
 //! The members of pools: their validation, and the operations that set and show them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::base::limits::{CAPACITY_MAX, NAME_BYTES_MAX, POOL_MEMBERS_MAX};
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
@@ -27,15 +24,6 @@ pub struct PoolDefinition {
     pub capacity: u32,
     /// Its members; `None` keeps those that it has.
     pub members: Option<Vec<Arc<str>>>,
-}
-
-/// A pool's members, and the execution that has each of those in use.
-#[derive(Clone, Debug, Default)]
-pub struct PoolMembers {
-    /// The members.
-    pub all: Vec<Arc<str>>,
-    /// The holders. A member that was removed is listed until its holder ends.
-    pub held: BTreeMap<Arc<str>, ExecutionId>,
 }
 
 /// Parses the definition of a pool.
@@ -142,17 +130,5 @@ impl<'a> LimitService<'a> {
 
         let request = Request::PutPool { name: name.into(), capacity, members, since: Since };
         self.submit_gate(caller, pool, request).await
-    }
-
-    /// The members of a pool. The caller has read the pool.
-    #[must_use]
-    pub fn members(self, caller: &Caller, pool: &ConcurrencyLimit) -> PoolMembers {
-        let found = self.deps.machine.read(|replica| {
-            let ConcurrencyLimit::Pool(name) = pool else { return None };
-            let state = replica.queue().limit(replica.tenant_number(caller.tenant())?, pool)?;
-            let held = replica.held_members(name, state).map(|(member, holder)| (member.clone(), holder));
-            Some(PoolMembers { all: state.members().to_vec(), held: held.collect_tree() })
-        });
-        found.unwrap_or_default()
     }
 }

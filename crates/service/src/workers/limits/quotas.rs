@@ -7,11 +7,9 @@ use escapement_boxed::boxed;
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
-use escapement_domain::starts::hook::HookRequest;
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tenants::quota::{Quota, QuotaRequest};
 use escapement_domain::tenants::shard::original_of;
-use escapement_domain::timers::TimerRequest;
 use escapement_security::Permission;
 
 use super::LimitService;
@@ -97,45 +95,5 @@ impl<'a> LimitService<'a> {
                 stored_bytes: self.deps.read_models.stored_bytes(number) + uploaded_bytes,
             }
         }))
-    }
-
-    /// Rejects requests that add events once the tenant has reached its storage quota on this node. Scheduled
-    /// fires continue.
-    pub(crate) fn may_store(self, caller: &Caller, intent: &Intent) -> Result<(), ServiceError> {
-        let adds = match intent {
-            Intent::CreateTask(_)
-            | Intent::CreateTasks(_)
-            | Intent::StageTasks { .. }
-            | Intent::UpdateTask { .. } => true,
-            Intent::ChangeTasks(changes) => {
-                changes.items.iter().any(|(_, change)| change.definition().is_some())
-            }
-            Intent::Shared(request) => {
-                matches!(
-                    request,
-                    Request::PublishEvent { .. }
-                        | Request::Hook(HookRequest::Deliver { .. }, _)
-                        | Request::Timer(TimerRequest::Set { .. } | TimerRequest::Change { .. }, _)
-                )
-            }
-            Intent::Backfill { .. } | Intent::OfTask(..) => false,
-        };
-        if adds { self.check_stored_bytes(caller) } else { Ok(()) }
-    }
-
-    /// Counts only events: nobody can delete an upload, so uploads must not keep a tenant from changing its tasks.
-    fn check_stored_bytes(self, caller: &Caller) -> Result<(), ServiceError> {
-        let bounded = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            Some((tenant, replica.quota(tenant).stored_bytes?))
-        });
-        let Some((tenant, most)) = bounded else { return Ok(()) };
-        let used = self.deps.read_models.stored_bytes(tenant);
-        if used < most {
-            return Ok(());
-        }
-        Err(ServiceError::StorageQuota {
-            usage: format!("its events use {used} of {most} bytes (stored_bytes)"),
-        })
     }
 }

@@ -11,7 +11,7 @@ use escapement_responses::problem::Subcode;
 use escapement_responses::secrets::MasterKeyRotation;
 use escapement_service::ServiceError;
 use escapement_service::admin::cluster::input::{NewNode, Successor, new_node, successor};
-use escapement_service::admin::shards::SweepCursor;
+use escapement_service::runs::attempt_files::SweepCursor;
 
 use crate::openapi::parameters::IdempotencyKey;
 use crate::problem::Problem;
@@ -27,7 +27,7 @@ pub(crate) async fn status(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     parameters.finish()?;
     let ((status, keys), disks) = futures::try_join!(
-        call.service.secret_service().cluster_status_with_keys(&caller),
+        call.service.cluster_service().cluster_status_with_keys(&caller),
         call.service.cluster_service().other_disk_use(&caller)
     )?;
 
@@ -216,6 +216,6 @@ pub(crate) async fn reload_configuration(call: Call, body: Content) -> HandlerRe
 pub(crate) async fn rotate_master_key(call: Call, body: Content) -> HandlerResult {
     call.parameters()?.finish()?;
     call.no_content(&body)?;
-    let rotation = call.service.secret_service().rotate_master_key(&call.writer(None)?).await?;
+    let rotation = call.service.cluster_service().rotate_master_key(&call.writer(None)?).await?;
     Ok(HttpResponse::Ok().json(MasterKeyRotation::from(rotation)))
 }

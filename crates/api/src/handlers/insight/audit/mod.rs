@@ -58,7 +58,7 @@ pub(crate) async fn events(call: Call) -> HandlerResult {
     let query = EventQuery { after: cursor.or(after).unwrap_or(0), limit, from, to };
     let page = call.service.audit_service().audit_events(&caller, tenant.as_deref(), task, &query).await?;
     let name = tenant.as_deref().unwrap_or_else(|| caller.tenant());
-    call.service.audit_service().note_read(&caller, name, "events");
+    call.service.note_read(&caller, name, "events");
     Ok(HttpResponse::Ok().json(List::<Event> {
         items: page.records.iter().map(|record| AuditEvent::of(record, name).into()).collect(),
         next_cursor: page.next.map(|next| listing.cursor(&next.to_be_bytes())),
@@ -145,11 +145,7 @@ pub(crate) async fn blocks(call: Call) -> HandlerResult {
     parameters.finish()?;
     let blocks =
         call.service.audit_service().audit_blocks(&caller, tenant.as_deref(), from.unwrap_or(1)).await?;
-    call.service.audit_service().note_read(
-        &caller,
-        tenant.as_deref().unwrap_or_else(|| caller.tenant()),
-        "stored events",
-    );
+    call.service.note_read(&caller, tenant.as_deref().unwrap_or_else(|| caller.tenant()), "stored events");
     Ok(HttpResponse::Ok().content_type("application/octet-stream").body(frame_blocks(&blocks)))
 }
 
@@ -195,7 +191,7 @@ pub(crate) async fn base(call: Call) -> HandlerResult {
     parameters.finish()?;
     let piece = call.service.audit_service().audit_base(&caller, piece.unwrap_or(0)).await?;
     if piece.is_some() {
-        call.service.audit_service().note_read(&caller, CLUSTER_TENANT, "state");
+        call.service.note_read(&caller, CLUSTER_TENANT, "state");
     }
     Ok(HttpResponse::Ok().content_type("application/octet-stream").body(piece.unwrap_or_default()))
 }
@@ -240,7 +236,7 @@ pub(crate) async fn fires(call: Call) -> HandlerResult {
     let query = FiresQuery { range, task, after, limit };
     let page = call.service.schedule_service().audit_fires(&caller, tenant.as_deref(), &query).await?;
     let name = tenant.as_deref().unwrap_or_else(|| caller.tenant());
-    call.service.audit_service().note_read(&caller, name, "fires");
+    call.service.note_read(&caller, name, "fires");
     let cursor = |(at, task): (Timestamp, TaskId)| {
         listing.cursor(&[&at.0.to_be_bytes()[..], &task.0.to_be_bytes()].concat())
     };

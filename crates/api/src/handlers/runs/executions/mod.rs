@@ -246,7 +246,7 @@ pub(crate) async fn change(call: Call, body: Content) -> HandlerResult {
 
 /// Converts an execution, adding what it is currently waiting for.
 pub(crate) fn execution_response(call: &Call, caller: &Caller, row: &ExecutionRow) -> Execution {
-    let task_name = call.service.access_service().visible_name(caller, row.task);
+    let task_name = call.service.visible_name(caller, row.task);
     let open = call.service.execution_service().standing(caller, row.id);
     Execution::of(row, call.service.names_for(caller), task_name, open).with_options(row)
 }

@@ -21,7 +21,7 @@ use escapement_domain::monitoring::incident::{Detail, Incident, IncidentKind, Si
 use escapement_domain::monitoring::ledger::Entry;
 
 use super::{Translator, bounded};
-use crate::context::listing::listed;
+use crate::context::wording::listed;
 use crate::monitoring::notifications::listing::Listing;
 use crate::monitoring::notifications::message::{sha256_hex, shortened};
 use crate::monitoring::notifications::rule::{

@@ -100,14 +100,14 @@ impl Translator<'_> {
 
     /// The cause of an occurrence that the ledger only counts, if it is a problem.
     fn unless_tolerated(&self, task: TaskId, cause: Cause) -> Option<Cause> {
-        let task = self.service.task_service().find_task(self.caller.tenant(), task);
+        let task = self.service.find_task(self.caller.tenant(), task);
         let cause = task.as_ref().map_or(cause, |task| cause.under(task.rules.misfire.policy));
         (cause != Cause::Overlap || task.is_some_and(|task| task.rules.deadline.is_some())).then_some(cause)
     }
 
     /// The occurrences of a pause have no records until it ends, so the incident opens when it begins.
     pub(super) fn read_automatic_pause(&mut self, record: &Record, task: TaskId) {
-        let found = self.service.task_service().find_task(self.caller.tenant(), task);
+        let found = self.service.find_task(self.caller.tenant(), task);
         if found.is_some_and(|it| it.rules.timing != Timing::Unscheduled || it.rules.chained().is_some()) {
             let cause = Cause::AutomaticPause.explanation();
             self.miss(record, task, format!("{cause}, and does not run until it is resumed"));
@@ -115,7 +115,7 @@ impl Translator<'_> {
     }
 
     pub(super) fn is_paused_by_failures(&self, task: TaskId) -> bool {
-        let task = self.service.task_service().find_task(self.caller.tenant(), task);
+        let task = self.service.find_task(self.caller.tenant(), task);
         task.is_some_and(|task| matches!(task.paused, Some(PauseCause::Failures { .. })))
     }
 

@@ -113,7 +113,7 @@ impl<'a> AgentService<'a> {
         execution: ExecutionId,
         token: u64,
     ) -> Result<Option<Delivery>, ServiceError> {
-        let dependencies = self.gateway.dependencies()?;
+        let dependencies = self.stores()?;
         let store =
             dependencies.artifacts.as_ref().ok_or_else(|| invalid("this node stores no artifacts".into()))?;
         let Some(upload) = self.gateway.uploads.open(&self.deps.machine, (execution, token)) else {

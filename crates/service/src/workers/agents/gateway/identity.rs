@@ -203,7 +203,7 @@ impl<'a> AgentService<'a> {
     /// [`ServiceError`]. All but [`ServiceError::Invalid`] may pass.
     #[boxed('a)]
     pub async fn put_node(self, labels: Arc<Labels>, report: AgentReport) -> Result<(), ServiceError> {
-        let node = self.gateway.dependencies()?.node;
+        let node = self.stores()?.node;
         check_report(&report)?;
         self.commit_request(AgentRequest::PutNode { node, labels, report }).await?;
         if self.is_host(node) { Ok(()) } else { Err(unknown_agent()) }
@@ -236,7 +236,7 @@ impl<'a> AgentService<'a> {
     }
 
     async fn commit_request(self, request: AgentRequest) -> Result<(), ServiceError> {
-        self.gateway.dependencies()?;
+        self.stores()?;
         let reply = self
             .gateway
             .batcher

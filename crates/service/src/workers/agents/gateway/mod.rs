@@ -19,13 +19,10 @@ mod waiters;
 mod worker_output;
 mod workspaces;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::concurrency;
-use escapement_actors::output::CapturedOutput;
-use escapement_actors::ports::ArtifactStore;
-use escapement_domain::base::identifier::NodeId;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::hosts::protocol::{SyncRequest, SyncResponse};
 use escapement_domain::hosts::{AgentId, AgentRejection};
@@ -41,49 +38,26 @@ pub use self::identity::{AuthenticatedAgent, JoinRequest};
 use self::uploads::Uploads;
 use self::waiters::Waiters;
 use super::AgentService;
-use crate::admin::shards::attempt_files::{CopierState, IncomingFiles};
+use crate::context::ports::GatewayDependencies;
 use crate::runs::executions::artifact_exchange::InputCache;
-use crate::workers::limits::reservations::ClusterReservations;
 use crate::{Service, ServiceError};
-
-/// What a node needs to serve agents.
-pub struct GatewayDependencies {
-    /// This node.
-    pub node: NodeId,
-    /// Stores uploaded output.
-    pub output: Arc<CapturedOutput>,
-    /// Stores uploaded artifacts. Without it, an attempt that keeps files fails.
-    pub artifacts: Option<Arc<dyn ArtifactStore>>,
-    /// The quota that uploads for parameters have reserved.
-    pub reservations: Arc<dyn ClusterReservations>,
-}
 
 /// A node's memory of the agents that call it.
 #[derive(Default)]
 pub(crate) struct Gateway {
-    dependencies: OnceLock<GatewayDependencies>,
     id_tokens: OnceLock<IdTokenSource>,
     batcher: Batcher,
     time: ClusterTime,
     waiters: Waiters,
     uploads: Uploads,
     inputs: InputCache,
-    pub(crate) incoming_files: IncomingFiles,
-    pub(crate) copier: CopierState,
-}
-
-impl Gateway {
-    pub(crate) fn dependencies(&self) -> Result<&GatewayDependencies, ServiceError> {
-        let unprepared = || ServiceError::Unprepared { reason: "this node does not serve agents".into() };
-        self.dependencies.get().ok_or_else(unprepared)
-    }
 }
 
 impl AgentService<'_> {
     /// Starts serving agents, with background tasks on the current `LocalSet`. Only the first call has an effect.
     pub fn start_gateway(self, dependencies: GatewayDependencies) {
         let output = dependencies.output.clone();
-        if self.gateway.dependencies.set(dependencies).is_err() {
+        if self.stores.set(dependencies).is_err() {
             return;
         }
         concurrency::spawn_local(progress::record(self.gateway.clone(), output));
@@ -91,6 +65,7 @@ impl AgentService<'_> {
         concurrency::spawn_local(async move { gateway.batcher.run(&*leader).await });
         let (gateway, machine) = (self.gateway.clone(), self.deps.machine.clone());
         let clock = self.deps.clock.clone();
+        let files = self.attempt_files.clone();
         let ((), mut entries) = machine.subscribe(|_, _| ());
         concurrency::spawn_local(async move {
             while let Some(applied) = entries.recv().await {
@@ -99,8 +74,8 @@ impl AgentService<'_> {
                 }
                 gateway.waiters.wake(&applied);
                 gateway.uploads.forget_ended(&machine, &applied);
-                gateway.incoming_files.forget_ended(&machine);
-                gateway.copier.follow(&applied);
+                files.incoming.forget_ended(&machine);
+                files.copier.follow(&applied);
             }
         });
     }

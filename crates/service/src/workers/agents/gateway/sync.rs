@@ -101,7 +101,7 @@ impl<'a> AgentService<'a> {
         agent: &AuthenticatedAgent,
         request: SyncRequest,
     ) -> Result<SyncResponse, ServiceError> {
-        let (node, received) = (self.gateway.dependencies()?.node, self.clock().monotonic());
+        let (node, received) = (self.stores()?.node, self.clock().monotonic());
         let SyncRequest {
             report,
             attempts,
@@ -243,12 +243,12 @@ impl<'a> AgentService<'a> {
         mut report: AttemptReport,
         is_backlogged: &mut bool,
     ) -> Result<Option<AttemptUpdate>, ServiceError> {
-        let dependencies = self.gateway.dependencies()?;
+        let dependencies = self.stores()?;
         let (key, node) = (attempt.key, dependencies.node);
         let Some(upload) = self.gateway.uploads.open(&self.deps.machine, report.id) else { return Ok(None) };
         let mut upload = upload.lock().await;
         if !report.output.is_empty() {
-            let stored_id = self.shard_service().upload_id(key.tenant, key.execution, key.token);
+            let stored_id = self.attempt_file_service().upload_id(key.tenant, key.execution, key.token);
             upload.open_output(&dependencies.output, key.tenant, stored_id, attempt.number)?;
         }
         *is_backlogged |= upload.output.as_ref().is_some_and(|output| !output.has_room());

@@ -21,16 +21,16 @@ impl AgentService<'_> {
         from: u64,
         chunks: Vec<Chunk>,
     ) -> Result<u64, ServiceError> {
-        let dependencies = self.gateway.dependencies()?;
+        let dependencies = self.stores()?;
         let (execution, token) = (row.id, attempt.token);
         let upload = self.gateway.uploads.open(&self.deps.machine, (execution, token));
         // A worker stops its job for a stale lease, but the lease of a tenant that was just handed over is valid.
-        let upload = upload.ok_or_else(|| match self.shard_service().has_departed(row.tenant) {
+        let upload = upload.ok_or_else(|| match self.attempt_file_service().has_departed(row.tenant) {
             true => ShardRejection::NotHere.into(),
             false => Rejection::StaleLease,
         })?;
         let mut upload = upload.lock().await;
-        let stored_id = self.shard_service().upload_id(row.tenant, execution, token);
+        let stored_id = self.attempt_file_service().upload_id(row.tenant, execution, token);
         if !upload.open_output(&dependencies.output, row.tenant, stored_id, attempt.number)?.has_room() {
             return Err(ServiceError::Busy);
         }

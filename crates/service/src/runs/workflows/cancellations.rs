@@ -4,7 +4,7 @@ use escapement_actors::projection::Reason;
 use escapement_domain::executions::state::CancelCause;
 use escapement_domain::monitoring::ledger::Cause;
 
-use super::ProblemService;
+use super::WorkflowService;
 use crate::context::read_models::ExecutionRow;
 
 fn own_cause(row: &ExecutionRow) -> Option<Cause> {
@@ -20,10 +20,10 @@ fn own_cause(row: &ExecutionRow) -> Option<Cause> {
 }
 
 /// Why the system has cancelled or skipped a run; `None` if it has not.
-pub(crate) fn system_cause(service: ProblemService<'_>, run: &ExecutionRow) -> Option<Cause> {
+pub(crate) fn system_cause(service: WorkflowService<'_>, run: &ExecutionRow) -> Option<Cause> {
     if !matches!(run.reason, Some(Reason::Cancelled(CancelCause::StepCancelled { .. }))) {
         return own_cause(run);
     }
-    let steps = service.workflow_service().step_rows(run.tenant, run.id).ok()?;
+    let steps = service.step_rows(run.tenant, run.id).ok()?;
     steps.iter().filter_map(|step| own_cause(step)).find(|cause| *cause == Cause::OwnerDisabled)
 }

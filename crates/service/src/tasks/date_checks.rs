@@ -10,7 +10,7 @@ use escapement_domain::tasks::definition::Definition;
 use escapement_formats::json::ValidationError;
 use escapement_task_files::tasks::date_errors;
 
-use super::DateService;
+use super::TaskService;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 
@@ -24,14 +24,18 @@ pub(crate) fn planned_tasks(changes: &[PlacedChange]) -> PlannedTasks<'_> {
     changes.iter().map(|(_, change)| (change.task(), change.definition())).collect_tree()
 }
 
-impl DateService<'_> {
+impl TaskService<'_> {
     /// Checks the tasks as they will be after all of these changes.
-    pub(crate) fn check_changes(self, caller: &Caller, changes: &[PlacedChange]) -> Result<(), ServiceError> {
+    pub(crate) fn check_date_changes(
+        self,
+        caller: &Caller,
+        changes: &[PlacedChange],
+    ) -> Result<(), ServiceError> {
         let planned = planned_tasks(changes);
         let mut faults = Vec::new();
         for (pointer, change) in changes {
             if let Some(definition) = change.definition() {
-                faults.extend(self.errors(caller, Some(change.task()), definition, &planned, pointer));
+                faults.extend(self.date_errors(caller, Some(change.task()), definition, &planned, pointer));
             }
         }
         if faults.is_empty() { Ok(()) } else { Err(ServiceError::Invalid { faults }) }
@@ -46,15 +50,14 @@ impl DateService<'_> {
         match planned.get(&id) {
             Some(definition) => definition.cloned(),
             None => {
-                let task =
-                    self.task_service().find_task(caller.tenant(), id).filter(|task| caller.reaches(task));
+                let task = self.find_task(caller.tenant(), id).filter(|task| caller.reaches(task));
                 task?.definition.open_definition().ok()
             }
         }
     }
 
     /// The errors of a definition at `pointer`, and of the unchanged tasks that depend on its dates. `id` is its task.
-    pub(crate) fn errors(
+    pub(crate) fn date_errors(
         self,
         caller: &Caller,
         id: Option<TaskId>,
@@ -72,7 +75,7 @@ impl DateService<'_> {
             }
         }
 
-        let dependents = id.map(|id| self.dependents(caller, id)).unwrap_or_default();
+        let dependents = id.map(|id| self.date_dependents(caller, id)).unwrap_or_default();
         for other in dependents.into_iter().filter(|other| !planned.contains_key(other)) {
             let Some(dependent) = find(other) else { continue };
             errors.extend(date_errors(Some(other), &dependent, &find, self.now()).into_iter().map(|error| {
@@ -91,7 +94,7 @@ impl DateService<'_> {
     }
 
     /// The tasks that depend on the dates of a task, or of one that runs after it.
-    fn dependents(self, caller: &Caller, id: TaskId) -> BTreeSet<TaskId> {
+    fn date_dependents(self, caller: &Caller, id: TaskId) -> BTreeSet<TaskId> {
         self.deps.machine.read(|replica| {
             let mut dependents = BTreeSet::new();
             let Some(tenant) = replica.tenant_number(caller.tenant()) else { return dependents };

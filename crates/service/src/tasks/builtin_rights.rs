@@ -17,9 +17,9 @@ use escapement_security::{CustomRole, CustomRoles, Keys, Permission, Principal, 
 use escapement_task_files::tasks::placed_actions;
 use serde_json::Value;
 
-use super::AccessService;
+use super::TaskService;
 use super::owner_grant::granted_labels;
-use super::scope::Scope;
+use crate::context::scope::Scope;
 use crate::tasks::authorship::{is_privileged, key_of};
 
 /// A permission that an operation needs.
@@ -173,7 +173,7 @@ impl Origin {
     }
 }
 
-impl AccessService<'_> {
+impl TaskService<'_> {
     /// The validation errors for a builtin that another user saves for an owner which is an API key.
     pub(crate) fn rights_that_the_key_lacks(
         self,
@@ -232,7 +232,7 @@ impl AccessService<'_> {
         Ok(())
     }
 
-    /// The principal for a report that [`AccessService::authorize_builtin`] allowed: the owner, within its limits,
+    /// The principal for a report that [`TaskService::authorize_builtin`] allowed: the owner, within its limits,
     /// with only the permissions that these parameters need.
     ///
     /// # Errors
@@ -296,7 +296,7 @@ mod tests {
                 order_of(state, state.execution(started.first.id).expect("open"), 1).expect("an order")
             });
             order.action = report(&parameters);
-            node.service.access_service().authorize_builtin(&order, &CustomRoles::default())
+            node.service.task_service().authorize_builtin(&order, &CustomRoles::default())
         };
 
         assert_eq!(authorize(saved), Ok(()));

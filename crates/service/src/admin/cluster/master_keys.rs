@@ -9,16 +9,13 @@ use escapement_domain::base::identifier::NodeId;
 use escapement_domain::tenants::security::EncryptedKind;
 use escapement_security::{KeyId, Permission};
 
-use super::SecretService;
-use crate::admin::cluster::service::ClusterStatus;
+use super::ClusterService;
 use crate::context::caller::Caller;
+use crate::context::cluster::{ClusterStatus, MemberKeys};
 use crate::context::error::ServiceError;
 
 /// How long the status waits for a member's keys.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The master keys of each member, the encrypting one first; `None` if the member did not respond.
-pub type MemberKeys = BTreeMap<NodeId, Option<Vec<KeyId>>>;
 
 /// Numbers of encrypted values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -125,7 +122,7 @@ impl MasterKeyStatus {
     }
 }
 
-impl<'a> SecretService<'a> {
+impl<'a> ClusterService<'a> {
     /// Counts the values in this node's state by their master key.
     pub fn master_key_usage(self) -> BTreeMap<Option<KeyId>, ValueCounts> {
         self.deps.machine.read(|replica| {
@@ -156,8 +153,7 @@ impl<'a> SecretService<'a> {
         caller: &Caller,
     ) -> Result<(ClusterStatus, MasterKeyStatus), ServiceError> {
         caller.may(Permission::Read).or_else(|_| caller.may(Permission::ManageCluster))?;
-        let (mut status, keys) =
-            futures::join!(self.cluster_service().group_status(), self.master_key_status(STATUS_TIMEOUT));
+        let (mut status, keys) = futures::join!(self.group_status(), self.master_key_status(STATUS_TIMEOUT));
         status.own_warnings.extend(self.alert_service().disk_warning(caller, &status));
         status.own_warnings.extend(self.alert_service().hostless_warning(caller));
         if caller.may(Permission::ManageCluster).is_ok() {

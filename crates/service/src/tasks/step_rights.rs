@@ -6,15 +6,14 @@
 use escapement_domain::base::collecting::SharedSort as _;
 use escapement_domain::hosts::Hosts;
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tenants::security::KeyLimits;
 use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Principal};
 
-use super::AccessService;
+use super::TaskService;
 use super::builtin_rights::missing_rights;
-use super::scope::Scope;
-use super::task_rights::OwnedTask;
 use crate::context::caller::Caller;
+use crate::context::scope::{Scope, beyond_host_labels, placements};
+use crate::context::task_rights::OwnedTask;
 use crate::tasks::authorship::{borrowed_identity, label_limit};
 
 /// What a caller does with a definition.
@@ -24,33 +23,6 @@ pub(crate) enum StepUse {
     Save,
     /// Starts or retries it. Its secrets and builtins are checked against its author when an attempt starts.
     Run,
-}
-
-/// Where each step that has an action or a call runs, with the pointer of the `hosts` that it has or lacks.
-fn placements(definition: &Definition) -> Vec<(String, Option<&Hosts>)> {
-    let steps = definition.action.steps();
-    if steps.is_empty() {
-        return vec![("/hosts".into(), definition.hosts.as_deref())];
-    }
-    let placed = steps.iter().filter(|step| step.approval().is_none() && step.wait().is_none()).map(|step| {
-        let hosts = definition.hosts_of(step);
-        let is_inherited = step.hosts.is_none() && hosts.is_some();
-        (if is_inherited { "/hosts".into() } else { format!("/action/steps/{}/hosts", step.name) }, hosts)
-    });
-    placed.collect()
-}
-
-/// The pointer at which a step is beyond a key's host labels. A key without task labels has no other scope, so all
-/// its steps must choose hosts.
-fn beyond_host_labels(limits: &KeyLimits, place: &str, hosts: Option<&Hosts>) -> Option<String> {
-    let Some(hosts) = hosts else {
-        return (!limits.host_labels.is_empty() && limits.labels.is_empty()).then(|| place.to_owned());
-    };
-    let is_selected = |label: &std::sync::Arc<str>| {
-        let Some((name, value)) = label.split_once('=') else { return false };
-        hosts.selector.labels.get(name).is_some_and(|found| **found == *value)
-    };
-    (!limits.host_labels.iter().all(is_selected)).then(|| format!("{place}/match"))
 }
 
 /// Why a principal may not use one step's hosts.
@@ -78,18 +50,7 @@ fn refused_hosts(
     Some((place.to_owned(), principal.may(Permission::UseAgents).err()?.to_string()))
 }
 
-/// Whether every step of a task is within a key's host labels.
-pub(super) fn allows_hosts_of(limits: &KeyLimits, task: OwnedTask<'_>) -> bool {
-    let is_within = |definition: &Definition| {
-        let placed = placements(definition);
-        // A workflow of approvals has no hosts by which the key could select it.
-        (!placed.is_empty() || !limits.labels.is_empty())
-            && placed.iter().all(|(place, hosts)| beyond_host_labels(limits, place, *hosts).is_none())
-    };
-    limits.host_labels.is_empty() || task.definition().as_deref().is_some_and(is_within)
-}
-
-impl AccessService<'_> {
+impl TaskService<'_> {
     /// A validation error for everything in a definition that the caller may not use in a task of `owner`.
     pub(crate) fn refused_steps(
         self,

@@ -15,11 +15,11 @@ use escapement_domain::messages::record::Record;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::{Departure, Place, ShardStep};
 
-use super::{FileId, FileKind, FileRequest, OutputOrigin, Piece, total_bytes, uploads_output};
-use crate::admin::shards::link::{LinkError, LinkRequest};
 use crate::admin::shards::mover::Mover;
 use crate::context::error::ServiceError;
 use crate::context::read_models::OutputPage;
+use crate::context::shard_messages::{FileId, FileKind, FileRequest, LinkError, LinkRequest, Piece};
+use crate::runs::attempt_files::{OutputOrigin, total_bytes, uploads_output};
 use crate::tasks::uploads::{upload_key, uploads_in};
 
 /// The size at which a batch is sent.
@@ -35,7 +35,7 @@ const NODE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What a leader remembers between the steps of one move. Without it, files are only sent again.
 #[derive(Default)]
-pub(in crate::admin::shards) struct FileProgress {
+pub(super) struct FileProgress {
     /// The files of the current call that the target has, so that a retry continues after them.
     sent: BTreeSet<FileId>,
     /// By kind of file, because the artifacts of a node that is down may be in the archive.
@@ -93,7 +93,7 @@ fn ended_execution(event: &Event) -> Option<ExecutionId> {
 }
 
 /// Sends the files of some attempts.
-pub(in crate::admin::shards) struct FileSender<'a> {
+pub(super) struct FileSender<'a> {
     mover: Mover<'a>,
     number: TenantId,
     progress: &'a mut FileProgress,
@@ -107,11 +107,7 @@ pub(in crate::admin::shards) struct FileSender<'a> {
 }
 
 impl<'a> FileSender<'a> {
-    pub(in crate::admin::shards) fn new(
-        mover: Mover<'a>,
-        number: TenantId,
-        progress: &'a mut FileProgress,
-    ) -> Self {
+    pub(super) fn new(mover: Mover<'a>, number: TenantId, progress: &'a mut FileProgress) -> Self {
         let members = mover.service.deps.outputs.nodes();
         Self {
             mover,
@@ -126,10 +122,7 @@ impl<'a> FileSender<'a> {
     }
 
     /// Sends the files of the attempts that end in these records, and those of the parameters in them.
-    pub(in crate::admin::shards) async fn send_ended_in(
-        mut self,
-        records: &[Record],
-    ) -> Result<(), LinkError> {
+    pub(super) async fn send_ended_in(mut self, records: &[Record]) -> Result<(), LinkError> {
         for upload in self.find_uploads(records)? {
             if !self.progress.sent.contains(&upload.file(FileKind::Artifacts)) {
                 self.send_artifacts(upload).await?;
@@ -141,7 +134,7 @@ impl<'a> FileSender<'a> {
     }
 
     /// Sends the files of the attempts that these executions were running at the handover.
-    pub(in crate::admin::shards) async fn send_running_at(
+    pub(super) async fn send_running_at(
         self,
         departure: &Departure,
         executions: &[ExecutionId],
@@ -159,7 +152,7 @@ impl<'a> FileSender<'a> {
 
     /// The uploads of the executions that open in these records. Any node may have them, like the files of an earlier move.
     fn find_uploads(&self, records: &[Record]) -> Result<Vec<StoredAttempt>, ServiceError> {
-        let node = self.mover.service.gateway.dependencies()?.node;
+        let node = self.mover.service.stores()?.node;
         let mut found = BTreeMap::new();
         for record in records {
             let Event::TaskScheduled { execution, binding: Some(binding), .. } = &record.event else {
@@ -209,7 +202,7 @@ impl<'a> FileSender<'a> {
                         number: attempt.number,
                         node,
                         artifact_node: attempt.artifact_node().unwrap_or(node),
-                        is_moved: service.is_moved_attempt(self.number, attempt.token),
+                        is_moved: service.attempt_file_service().is_moved_attempt(self.number, attempt.token),
                         is_uploaded: uploads_output(&attempt.worker),
                         artifact_bytes: total_bytes(&attempt.artifacts),
                         is_needed: (row.id.is_step() || row.calling_run().is_some())
@@ -348,7 +341,13 @@ impl<'a> FileSender<'a> {
             let (mut down, up): (Vec<_>, Vec<_>) =
                 nodes.into_iter().partition(|node| !attempt.is_needed && self.is_given_up(*node, file.kind));
             let bytes = u32::try_from(file_bytes - offset).unwrap_or(u32::MAX).min(ARTIFACT_CHUNK_BYTES);
-            match self.mover.service.search_artifacts(&up, ArtifactRange { node, key, offset, bytes }).await {
+            match self
+                .mover
+                .service
+                .attempt_file_service()
+                .search_artifacts(&up, ArtifactRange { node, key, offset, bytes })
+                .await
+            {
                 Ok(content) => {
                     if !attempt.is_moved {
                         self.progress.outages.remove(&(node, file.kind));
@@ -430,7 +429,7 @@ impl<'a> FileSender<'a> {
         let complete: Vec<FileId> =
             pieces.iter().filter(|it| it.end() == it.file_bytes).map(|it| it.file).collect();
         let request = LinkRequest::Files(FileRequest::Store { tenant: tenant.clone(), epoch, pieces });
-        for problem in service.call::<Vec<String>>(to, &request).await? {
+        for problem in service.call_shard::<Vec<String>>(to, &request).await? {
             if can_abort {
                 return Err(LinkError::Rejected(problem));
             }

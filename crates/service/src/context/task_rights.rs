@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use escapement_domain::starts::StartSource;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::state::Task;
 use escapement_security::Permission;
@@ -9,7 +10,6 @@ use escapement_security::grants::GrantedRole;
 
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
-use crate::tasks::view::TaskView;
 
 /// The owner and the labels of a task.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ impl<'a> OwnedTask<'a> {
         Self { owner, labels: Labels::Written(definition) }
     }
 
-    pub(super) fn definition(self) -> Option<Cow<'a, Definition>> {
+    pub(crate) fn definition(self) -> Option<Cow<'a, Definition>> {
         match self.labels {
             Labels::Stored(task) => task.definition.open_definition().ok().map(Cow::Owned),
             Labels::Written(definition) => Some(Cow::Borrowed(definition)),
@@ -40,7 +40,7 @@ impl<'a> OwnedTask<'a> {
         }
     }
 
-    pub(super) fn has_label(self, label: &str) -> bool {
+    pub(crate) fn has_label(self, label: &str) -> bool {
         match self.labels {
             Labels::Stored(task) => task
                 .rules
@@ -58,12 +58,6 @@ impl<'a> OwnedTask<'a> {
 impl<'a> From<&'a Task> for OwnedTask<'a> {
     fn from(task: &'a Task) -> Self {
         Self { owner: &task.owner, labels: Labels::Stored(task) }
-    }
-}
-
-impl<'a> From<&'a TaskView> for OwnedTask<'a> {
-    fn from(task: &'a TaskView) -> Self {
-        Self::written(&task.owner, &task.definition)
     }
 }
 
@@ -111,5 +105,21 @@ impl Caller {
     pub fn may_start_task<'a>(&self, task: impl Into<OwnedTask<'a>>) -> Result<(), ServiceError> {
         let task = task.into();
         if self.grants_on(task).any(GrantedRole::is_runner) { Ok(()) } else { self.may_operate_task(task) }
+    }
+
+    /// Requires the right to start a task in one way. A `runner` may only start runs, and retry their own.
+    pub(crate) fn may_start<'a>(
+        &self,
+        way: StartSource,
+        task: impl Into<OwnedTask<'a>>,
+    ) -> Result<(), ServiceError> {
+        match way {
+            StartSource::Manual | StartSource::Bulk | StartSource::Retry | StartSource::Call => {
+                self.may_start_task(task)
+            }
+            StartSource::Timer | StartSource::Backfill | StartSource::CatchUp => self.may_operate_task(task),
+            // Schedules, events and chains start a task because its definition says so.
+            _ => self.may_change_task(task),
+        }
     }
 }

@@ -6,7 +6,7 @@
 use escapement_domain::state::ClusterState;
 use escapement_security::{Principal, Role};
 
-use super::AccessService;
+use super::WorkflowService;
 use crate::context::caller::Caller;
 use crate::tasks::authorship::key_of;
 
@@ -32,9 +32,9 @@ pub(crate) fn vouched_roles(replica: &ClusterState, principal: &Principal) -> Ve
         .collect()
 }
 
-impl AccessService<'_> {
+impl WorkflowService<'_> {
     /// Whether the caller could decide an approval that names a role, and so can pass that on.
-    pub(super) fn vouches_for(self, caller: &Caller, role: &str) -> bool {
+    pub(crate) fn vouches_for(self, caller: &Caller, role: &str) -> bool {
         has_role(&self.deps.machine.read(|replica| vouched_roles(replica, &caller.principal)), role)
     }
 }

@@ -10,13 +10,12 @@ use std::sync::Arc;
 
 use escapement_actors::concurrency::join_few;
 use escapement_actors::ports::ArtifactKey;
-use escapement_domain::base::identifier::{ExecutionId, NodeId};
+use escapement_domain::base::identifier::NodeId;
 use escapement_domain::base::timestamp::Span;
 use escapement_domain::messages::record::Hash;
-use serde::{Deserialize, Serialize};
 
-use super::{OutputOrigin, total_bytes, uploads_output};
-use crate::admin::shards::ShardService;
+use super::{AttemptFileService, OutputOrigin, total_bytes, uploads_output};
+use crate::context::ports::{FileCopy, StoredFile};
 use crate::context::read_models::{AttemptRow, ExecutionRow};
 use crate::runs::executions::artifact_retention::ArtifactRetention;
 use crate::tasks::uploads::{upload_key, uploads_of};
@@ -31,28 +30,6 @@ pub struct FileRetention {
     pub output: Span,
     /// `execution.keep_artifacts`, for the tasks without a period of their own.
     pub artifacts: Span,
-}
-
-/// A file of an attempt, as one node stores it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum StoredFile {
-    /// The output under this id, of the attempt with this number.
-    Output(ExecutionId, u32),
-    /// The artifacts, with their total size.
-    Artifacts(ArtifactKey, u64),
-}
-
-/// A file that a node is to fetch from another.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct FileCopy {
-    /// Its attempt.
-    pub key: ArtifactKey,
-    /// The node that has it.
-    pub source: NodeId,
-    /// The file on that node.
-    pub from: StoredFile,
-    /// The file on the node that fetches it.
-    pub to: StoredFile,
 }
 
 /// A file that may exist.
@@ -73,7 +50,7 @@ impl File {
 
 /// One pass over some attempts.
 pub(super) struct CopyCheck<'a> {
-    service: ShardService<'a>,
+    service: AttemptFileService<'a>,
     retention: FileRetention,
     artifact_retention: ArtifactRetention,
     /// The members that respond.
@@ -87,7 +64,7 @@ pub(super) struct CopyCheck<'a> {
 }
 
 impl<'a> CopyCheck<'a> {
-    pub(super) async fn start(service: ShardService<'a>, retention: FileRetention) -> Self {
+    pub(super) async fn start(service: AttemptFileService<'a>, retention: FileRetention) -> Self {
         let outputs = &service.deps.outputs;
         let probe = async |node| outputs.extents(node, Vec::new(), false).await.map(|_| node);
         let nodes = join_few(outputs.nodes().into_iter().map(probe)).await.into_iter().flatten().collect();

@@ -15,7 +15,7 @@ use escapement_domain::workflows::{Call, CallAuthor, StepWork};
 use escapement_security::grants::GrantedRole;
 use escapement_security::{CustomRoles, Keys, Principal, Role};
 
-use super::StartService;
+use super::TaskService;
 use crate::{Caller, Consistency};
 
 /// The calls of a definition, each with the name of its step.
@@ -69,7 +69,7 @@ fn as_principal(
     Some(Principal { subject: author.subject.clone(), tenant: tenant.into(), roles, limits })
 }
 
-impl StartService<'_> {
+impl TaskService<'_> {
     /// Makes the caller the author of the calls of a new task.
     pub(crate) fn record_authors(self, caller: &Caller, definition: &mut Definition) {
         for (_, call) in calls_mut(definition) {
@@ -128,7 +128,7 @@ impl StartService<'_> {
     }
 
     /// Checks that the author of a call could save it now.
-    pub(super) fn check_author(
+    pub(crate) fn check_author(
         self,
         replica: &ClusterState,
         tenant: &str,

@@ -13,11 +13,10 @@ use escapement_domain::base::identifier::TenantId;
 use escapement_domain::tenants::shard::{Arrival, Place};
 use parking_lot::Mutex;
 
-use super::{FileId, FileKind, OutputOrigin, Piece};
-use crate::admin::shards::ShardService;
-use crate::admin::shards::link::LinkError;
+use super::{AttemptFileService, OutputOrigin};
+use crate::context::ports::GatewayDependencies;
 use crate::context::read_models::OutputPage;
-use crate::workers::agents::gateway::GatewayDependencies;
+use crate::context::shard_messages::{FileId, FileKind, LinkError, Piece};
 
 /// The size of an attempt's encoded output.
 const ENCODED_OUTPUT_BYTES_MAX: u64 = 4 * OUTPUT_BYTES_MAX as u64;
@@ -104,7 +103,7 @@ async fn has_artifacts(stores: &GatewayDependencies, piece: &Piece) -> bool {
     store.read(last).await.is_ok() && store.read(first).await.is_ok()
 }
 
-impl ShardService<'_> {
+impl AttemptFileService<'_> {
     /// Returns a message for each file that cannot be stored.
     pub(super) async fn store_pieces(
         self,
@@ -122,8 +121,8 @@ impl ShardService<'_> {
         });
         // The move was refused or has ended, which the sender learns from its status.
         let Some(number) = number else { return Ok(Vec::new()) };
-        let stores = self.gateway.dependencies()?;
-        let unfinished = self.gateway.incoming_files.0.lock().entry(number).or_default().clone();
+        let stores = self.stores()?;
+        let unfinished = self.attempt_files.incoming.0.lock().entry(number).or_default().clone();
         let mut unfinished = unfinished.lock().await;
         let mut outputs = Vec::new();
         let mut problems = Vec::new();

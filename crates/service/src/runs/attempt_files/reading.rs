@@ -13,14 +13,13 @@ use futures::StreamExt as _;
 use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
 
-use super::{FileRequest, OutputOrigin, uploads_output};
-use crate::admin::shards::ShardService;
-use crate::admin::shards::link::{LinkError, LinkRequest};
+use super::{AttemptFileService, OutputOrigin, uploads_output};
 use crate::context::caller::Consistency;
 use crate::context::error::ServiceError;
 use crate::context::read_models::{
     AttemptRow, HistoryError, LineStream, OutputCursor, OutputLine, OutputPage, OutputQuery,
 };
+use crate::context::shard_messages::{FileRequest, LinkError, LinkRequest};
 
 /// How long a read of artifacts retries the source, so that its failover does not fail a step.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,7 +54,7 @@ struct Source {
     tenant: Arc<str>,
 }
 
-impl ShardService<'_> {
+impl AttemptFileService<'_> {
     /// Reads an attempt's output. The query names the execution and the node as the row does.
     pub(crate) async fn read_output(
         self,
@@ -173,7 +172,7 @@ impl ShardService<'_> {
             OutputPosition { execution: query.execution, attempt: query.attempt, after: query.after };
         let limit = u32::try_from(query.limit).unwrap_or(u32::MAX);
         let request = LinkRequest::Files(FileRequest::ReadOutput { tenant, position, limit });
-        self.call(&shard, &request).await.map(Some).map_err(|_| HistoryError::Elsewhere)
+        self.call_shard(&shard, &request).await.map(Some).map_err(|_| HistoryError::Elsewhere)
     }
 
     /// Returns `None` if the node has none of the attempt's output, even before the cursor.
@@ -205,7 +204,7 @@ impl ShardService<'_> {
             let local = self.search_artifacts(&self.deps.outputs.nodes(), range).await;
             let Some(Source { shard, tenant }) = source.filter(|_| local.is_err()) else { return local };
             let request = LinkRequest::Files(FileRequest::ReadArtifacts { tenant, range });
-            match self.call::<Result<Bytes, ArtifactReadError>>(&shard, &request).await {
+            match self.call_shard::<Result<Bytes, ArtifactReadError>>(&shard, &request).await {
                 Ok(Err(ArtifactReadError::Gone(_))) => return local,
                 Ok(content) => return content.map(Vec::from),
                 Err(_) if self.clock().monotonic() < deadline => tokio::time::sleep(SOURCE_RETRY_DELAY).await,
@@ -243,7 +242,7 @@ impl ShardService<'_> {
     }
 
     /// Reads a range from the first of the nodes that has it.
-    pub(super) async fn search_artifacts(
+    pub(crate) async fn search_artifacts(
         self,
         nodes: &[NodeId],
         range: ArtifactRange,

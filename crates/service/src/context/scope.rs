@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::dependencies::by_date::DateEvent;
+use escapement_domain::hosts::Hosts;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::state::ClusterState;
@@ -23,7 +24,6 @@ use escapement_domain::tenants::security::KeyLimits;
 use escapement_security::grants::GrantedRole;
 use escapement_security::{Denied, Permission, Principal};
 
-use super::steps::allows_hosts_of;
 use super::task_rights::OwnedTask;
 use crate::Service;
 use crate::context::caller::Caller;
@@ -31,7 +31,7 @@ use crate::context::error::ServiceError;
 
 /// A set of tasks, and a principal's rights on them.
 #[derive(Clone, Copy)]
-pub(super) struct Scope<'a> {
+pub(crate) struct Scope<'a> {
     principal: &'a Principal,
     /// `None` for its roles in the tenant.
     grant: Option<&'a GrantedRole>,
@@ -39,12 +39,12 @@ pub(super) struct Scope<'a> {
 
 impl<'a> Scope<'a> {
     /// The scope of a principal's roles in the tenant.
-    pub(super) fn of(principal: &'a Principal) -> Self {
+    pub(crate) fn of(principal: &'a Principal) -> Self {
         Self { principal, grant: None }
     }
 
     /// The limits of its API key, unless they only name operations.
-    pub(super) fn limits(self) -> Option<&'a KeyLimits> {
+    pub(crate) fn limits(self) -> Option<&'a KeyLimits> {
         self.principal.limits.as_deref().filter(|limits| limits.restricts_resources())
     }
 
@@ -54,7 +54,7 @@ impl<'a> Scope<'a> {
     }
 
     /// Whether a task has its labels. A key that only names queues selects no task.
-    pub(super) fn selects(self, task: OwnedTask<'_>) -> bool {
+    pub(crate) fn selects(self, task: OwnedTask<'_>) -> bool {
         self.limits().is_none_or(KeyLimits::selects_tasks) && self.labels().all(|label| task.has_label(label))
     }
 
@@ -109,7 +109,7 @@ impl Caller {
     }
 
     /// Requires a scope that covers a task and passes a check.
-    pub(super) fn may_on(
+    pub(crate) fn may_on(
         &self,
         task: OwnedTask<'_>,
         check: impl Fn(&Principal) -> Result<(), Denied>,
@@ -208,7 +208,7 @@ impl<'a> ScopedNames<'a> {
     /// labels are, so the request must have been checked against the job's queue.
     #[must_use]
     pub fn of_leased_job(self, task: TaskId) -> Option<String> {
-        let task = self.service.task_service().find_task(self.tenant(), task)?;
+        let task = self.service.find_task(self.tenant(), task)?;
         if self.caller.may(Permission::Work).is_err() && !self.caller.reaches(&task) {
             return None;
         }
@@ -222,7 +222,7 @@ impl<'a> ScopedNames<'a> {
     }
 
     /// Whether a name in a stored text may be shown. The text has no id, so a visible task must have the name now.
-    pub(super) fn is_visible(self, name: &str) -> bool {
+    pub(crate) fn is_visible(self, name: &str) -> bool {
         !self.caller.is_limited()
             || self.service.deps.machine.read(|replica| {
                 let Some(tenant) = replica.tenant_number(self.tenant()) else { return false };
@@ -248,8 +248,7 @@ impl<'a> ScopedNames<'a> {
                     risk.explanation = risk_for_reader(&risk.explanation, &is_visible).into();
                 }
                 DateEvent::RerunStarted(_, _, entries) => {
-                    entries
-                        .retain(|entry| self.service.access_service().reaches_task(self.caller, entry.task));
+                    entries.retain(|entry| self.service.reaches_task(self.caller, entry.task));
                 }
                 _ => return None,
             },
@@ -257,4 +256,42 @@ impl<'a> ScopedNames<'a> {
         }
         Some(Record { event, body: Arc::default(), ..record.clone() })
     }
+}
+
+/// Where each step that has an action or a call runs, with the pointer of the `hosts` that it has or lacks.
+pub(crate) fn placements(definition: &Definition) -> Vec<(String, Option<&Hosts>)> {
+    let steps = definition.action.steps();
+    if steps.is_empty() {
+        return vec![("/hosts".into(), definition.hosts.as_deref())];
+    }
+    let placed = steps.iter().filter(|step| step.approval().is_none() && step.wait().is_none()).map(|step| {
+        let hosts = definition.hosts_of(step);
+        let is_inherited = step.hosts.is_none() && hosts.is_some();
+        (if is_inherited { "/hosts".into() } else { format!("/action/steps/{}/hosts", step.name) }, hosts)
+    });
+    placed.collect()
+}
+
+/// The pointer at which a step is beyond a key's host labels. A key without task labels has no other scope, so all
+/// its steps must choose hosts.
+pub(crate) fn beyond_host_labels(limits: &KeyLimits, place: &str, hosts: Option<&Hosts>) -> Option<String> {
+    let Some(hosts) = hosts else {
+        return (!limits.host_labels.is_empty() && limits.labels.is_empty()).then(|| place.to_owned());
+    };
+    let is_selected = |label: &std::sync::Arc<str>| {
+        let Some((name, value)) = label.split_once('=') else { return false };
+        hosts.selector.labels.get(name).is_some_and(|found| **found == *value)
+    };
+    (!limits.host_labels.iter().all(is_selected)).then(|| format!("{place}/match"))
+}
+
+/// Whether every step of a task is within a key's host labels.
+fn allows_hosts_of(limits: &KeyLimits, task: OwnedTask<'_>) -> bool {
+    let is_within = |definition: &Definition| {
+        let placed = placements(definition);
+        // A workflow of approvals has no hosts by which the key could select it.
+        (!placed.is_empty() || !limits.labels.is_empty())
+            && placed.iter().all(|(place, hosts)| beyond_host_labels(limits, place, *hosts).is_none())
+    };
+    limits.host_labels.is_empty() || task.definition().as_deref().is_some_and(is_within)
 }

@@ -13,7 +13,7 @@ use escapement_domain::workflows::Step;
 use escapement_formats::json::ValidationError;
 use escapement_task_files::tasks::TaskNames;
 
-use super::AccessService;
+use crate::Service;
 use crate::context::caller::{Caller, Consistency};
 use crate::context::error::ServiceError;
 
@@ -52,9 +52,9 @@ pub(crate) fn names_other_tasks(rejection: &mut Rejection) -> bool {
         || lacking_predecessor(rejection).is_some()
 }
 
-impl<'a> AccessService<'a> {
+impl Service {
     /// Converts a rejection to an error that identifies no hidden task.
-    pub(crate) fn without_hidden_tasks(self, caller: &Caller, mut rejection: Rejection) -> ServiceError {
+    pub(crate) fn without_hidden_tasks(&self, caller: &Caller, mut rejection: Rejection) -> ServiceError {
         // The check before the command misses a task that is created meanwhile, or whose bulk is still being created.
         if let Some((pointer, name, holder)) = taken_name(&rejection)
             && !self.reaches_task(caller, holder)
@@ -72,29 +72,27 @@ impl<'a> AccessService<'a> {
 
         // A task that does not exist is one that the request would have created.
         if let Some(tasks) = named_tasks(&mut rejection) {
-            tasks.retain(|id| {
-                self.task_service().find_task(caller.tenant(), *id).is_none_or(|it| caller.reaches(&it))
-            });
+            tasks.retain(|id| self.find_task(caller.tenant(), *id).is_none_or(|it| caller.reaches(&it)));
         }
         rejection.into()
     }
 
     /// Whether a task is in the caller's scope. A deleted task's labels are unknown, so it is outside any
     /// limited scope.
-    pub(crate) fn reaches_task(self, caller: &Caller, task: TaskId) -> bool {
+    pub(crate) fn reaches_task(&self, caller: &Caller, task: TaskId) -> bool {
         !caller.is_limited()
-            || self.task_service().find_task(caller.tenant(), task).is_some_and(|task| caller.reaches(&task))
+            || self.find_task(caller.tenant(), task).is_some_and(|task| caller.reaches(&task))
     }
 
     /// Requires the right to read a task, which may have been deleted. The state must be up to date.
-    pub(crate) fn require_readable(self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
+    pub(crate) fn require_readable(&self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
         if self.reaches_task(caller, task) { Ok(()) } else { Err(ServiceError::NoSuchTask) }
     }
 
     /// Checks again during a request that follows an execution, since its task can lose labels. The execution of a
     /// deleted task is followed to its end.
-    pub(crate) fn require_still_readable(self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
-        match self.task_service().find_task(caller.tenant(), task) {
+    pub(crate) fn require_still_readable(&self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
+        match self.find_task(caller.tenant(), task) {
             Some(task) if !caller.reaches(&task) => Err(ServiceError::NoSuchExecution),
             _ => Ok(()),
         }
@@ -102,8 +100,8 @@ impl<'a> AccessService<'a> {
 
     /// The current name of a task, unless it was deleted or is hidden from the caller.
     #[must_use]
-    pub fn visible_name(self, caller: &Caller, task: TaskId) -> Option<String> {
-        let task = self.task_service().find_task(caller.tenant(), task)?;
+    pub fn visible_name(&self, caller: &Caller, task: TaskId) -> Option<String> {
+        let task = self.find_task(caller.tenant(), task)?;
         caller.name_of(&task).map(str::to_owned)
     }
 
@@ -111,17 +109,17 @@ impl<'a> AccessService<'a> {
     ///
     /// # Errors
     /// [`ServiceError::NoSuchTask`].
-    #[boxed('a)]
-    pub async fn reach_task(self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
-        self.task_service().require_task(caller, task).await.map(drop)
+    #[boxed]
+    pub async fn reach_task(&self, caller: &Caller, task: TaskId) -> Result<(), ServiceError> {
+        self.require_task(caller, task).await.map(drop)
     }
 
     /// Requires an execution's task to be in the caller's scope.
     ///
     /// # Errors
     /// [`ServiceError::NoSuchExecution`].
-    #[boxed('a)]
-    pub async fn reach_execution(self, caller: &Caller, id: ExecutionId) -> Result<(), ServiceError> {
+    #[boxed]
+    pub async fn reach_execution(&self, caller: &Caller, id: ExecutionId) -> Result<(), ServiceError> {
         let task = self.task_of_execution(caller, id).await?;
         if self.reaches_task(caller, task) { Ok(()) } else { Err(ServiceError::NoSuchExecution) }
     }
@@ -130,11 +128,11 @@ impl<'a> AccessService<'a> {
     ///
     /// # Errors
     /// [`ServiceError::NoSuchExecution`].
-    #[boxed('a)]
-    pub async fn reach_work(self, caller: &Caller, id: ExecutionId) -> Result<(), ServiceError> {
+    #[boxed]
+    pub async fn reach_work(&self, caller: &Caller, id: ExecutionId) -> Result<(), ServiceError> {
         let task = self.task_of_execution(caller, id).await?;
         let open = self.deps.machine.read(|replica| replica.execution(id).map(|open| open.rules.clone()));
-        let task = || self.task_service().find_task(caller.tenant(), task);
+        let task = || self.find_task(caller.tenant(), task);
         let requirement = match open {
             Some(rules) => Some(rules.requirement.clone()),
             None if id.is_step() => self.requirement_of_ended_step(caller, id, task()).await?,
@@ -148,14 +146,14 @@ impl<'a> AccessService<'a> {
 
     /// A worker repeats its report if the response was lost, and the step has ended by then.
     async fn requirement_of_ended_step(
-        self,
+        &self,
         caller: &Caller,
         id: ExecutionId,
         task: Option<Task>,
     ) -> Result<Option<Requirement>, ServiceError> {
         let Some(task) = task else { return Ok(None) };
         self.await_history(Consistency::Linearizable).await?;
-        let row = self.execution_service().find_execution(caller, id)?;
+        let row = self.find_execution(caller, id)?;
         let name = row.binding.as_ref().and_then(|binding| binding.step.as_deref());
         let definition = task.definition.open_definition()?;
         let step = definition.action.steps().iter().find(|step| Some(step.name.as_str()) == name);
@@ -165,18 +163,18 @@ impl<'a> AccessService<'a> {
         })
     }
 
-    async fn task_of_execution(self, caller: &Caller, id: ExecutionId) -> Result<TaskId, ServiceError> {
-        if let Some(task) = self.execution_service().open_task_of(caller, id) {
+    async fn task_of_execution(&self, caller: &Caller, id: ExecutionId) -> Result<TaskId, ServiceError> {
+        if let Some(task) = self.open_task_of(caller, id) {
             return Ok(task);
         }
         self.await_history(Consistency::Linearizable).await?;
-        Ok(self.execution_service().find_execution(caller, id)?.task)
+        Ok(self.find_execution(caller, id)?.task)
     }
 
     /// Returns validation errors if a predecessor in a definition is outside the caller's scope.
     /// The tasks in `names` are in scope or are created with it.
     pub(crate) fn scope_errors(
-        self,
+        &self,
         caller: &Caller,
         definition: &Definition,
         pointer: &str,

@@ -18,12 +18,14 @@ use escapement_domain::tenants::activity::ActivityKind;
 use escapement_domain::tenants::security::{EncryptedKind, Reencryption, SecurityRequest};
 use escapement_security::{KeyId, Permission, VaultError};
 
+use super::ClusterService;
 use super::master_keys::{ValueCounts, node_list};
-use super::{SecretService, service as secrets};
-use crate::admin::cluster::service::ClusterError;
 use crate::context::caller::Caller;
+use crate::context::cluster::ClusterError;
 use crate::context::error::ServiceError;
 use crate::monitoring::notifications::service as notifications;
+use crate::tasks::secrets::service as secrets;
+use crate::tasks::secrets::service::decryption_error;
 
 /// Timeout for querying a member's key ids.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -72,19 +74,11 @@ struct StaleValue {
     value: Sealed,
 }
 
-/// Explains why a value cannot be decrypted, and names its key.
-pub(crate) fn decryption_error(value: &Sealed, locked: VaultError) -> String {
-    match (locked, KeyId::of(value)) {
-        (VaultError::NoKey | VaultError::OtherKey, Some(key)) => format!("master key {key} is missing"),
-        _ => locked.to_string(),
-    }
-}
-
 fn refused(reason: String) -> ServiceError {
     ClusterError::Refused { reason }.into()
 }
 
-impl<'a> SecretService<'a> {
+impl<'a> ClusterService<'a> {
     /// Re-encrypts every secret and notification channel that is not encrypted with the current master key.
     ///
     /// # Errors
@@ -119,7 +113,7 @@ impl<'a> SecretService<'a> {
         }
         let rotated =
             ActivityKind::MasterKeyRotated { key: key.0, secrets, channels, remaining, since: Since };
-        self.audit_service().note_cluster_activity(caller, rotated);
+        self.note_cluster_activity(caller, rotated);
         Ok(KeyRotation { remaining, ..rotation })
     }
 

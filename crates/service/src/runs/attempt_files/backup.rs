@@ -14,9 +14,8 @@ use escapement_domain::tasks::sealed::Sealed;
 use futures::executor::block_on;
 use futures::future::join_all;
 
-use super::{OutputOrigin, total_bytes};
+use super::{AttemptFileService, OutputOrigin, total_bytes};
 use crate::Service;
-use crate::admin::shards::ShardService;
 use crate::context::read_models::{AttemptRow, ExecutionQuery, ExecutionRow, OutputPage, OutputQuery};
 use crate::tasks::uploads::upload_key;
 
@@ -31,22 +30,22 @@ fn unreadable(key: ArtifactKey, node: NodeId, error: impl std::fmt::Display) -> 
 
 /// The files of a backup. The source blocks, so it needs a thread of its own.
 pub(crate) fn files_for_backup(service: Service) -> FileSource {
-    Box::new(move |tenant, sink| service.shard_service().write_files(tenant, None, sink))
+    Box::new(move |tenant, sink| service.attempt_file_service().write_files(tenant, None, sink))
 }
 
 /// The files of parameters, for every backup of a running node. The source blocks too.
 pub fn uploads_for_backup(service: Service) -> FileSource {
-    Box::new(move |tenant, sink| service.shard_service().write_uploads(tenant, sink))
+    Box::new(move |tenant, sink| service.attempt_file_service().write_uploads(tenant, sink))
 }
 
 fn takes_files(definition: &Sealed) -> bool {
     definition.open_definition().is_ok_and(|it| ParameterKind::File.names(&it.parameters).next().is_some())
 }
 
-impl ShardService<'_> {
+impl AttemptFileService<'_> {
     /// Writes the uploads that a tenant's executions have. It reads only the history of tasks that take or took files.
     fn write_uploads(self, tenant: TenantId, sink: &mut FileSink<'_>) -> io::Result<()> {
-        let Ok(stores) = self.gateway.dependencies() else { return Ok(()) };
+        let Ok(stores) = self.stores() else { return Ok(()) };
         let Some(store) = &stores.artifacts else { return Ok(()) };
         let mut tasks = BTreeSet::from_iter(block_on(store.uploads(tenant))?.iter().map(|key| key.task));
 

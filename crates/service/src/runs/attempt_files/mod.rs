@@ -12,75 +12,37 @@ mod copier;
 mod copies;
 mod reading;
 mod receiving;
-mod sending;
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-use escapement_actors::output::OutputPosition;
-use escapement_actors::ports::{ArtifactKey, ArtifactRange};
 use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use escapement_domain::encoding::codec;
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::tenants::shard::original_of;
-use serde::{Deserialize, Serialize};
 
 pub(crate) use self::backup::files_for_backup;
 pub use self::backup::uploads_for_backup;
-pub(crate) use self::copier::CopierState;
+use self::copier::CopierState;
 pub use self::copier::{Handover, SweepCursor};
-pub use self::copies::{FileCopy, FileRetention, StoredFile};
-pub(crate) use self::receiving::IncomingFiles;
-pub(super) use self::sending::{FileProgress, FileSender};
-use super::ShardService;
+pub use self::copies::FileRetention;
+use self::receiving::IncomingFiles;
 use crate::context::read_models::AttemptWorker;
+use crate::context::shard_messages::FileRequest;
 
-/// A request about a tenant's files. New variants go at the end.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) enum FileRequest {
-    /// To the target. The response has a message for each file that it cannot store.
-    Store { tenant: Arc<str>, epoch: u64, pieces: Vec<Piece> },
-    /// To the source. The response is a page of output.
-    ReadOutput { tenant: Arc<str>, position: OutputPosition, limit: u32 },
-    /// To the source. The response is the content, or why it cannot be read.
-    ReadArtifacts { tenant: Arc<str>, range: ArtifactRange },
+crate::context::feature::feature_service! {
+    /// The output and artifacts of attempts, wherever they are stored.
+    AttemptFileService, attempt_file_service
 }
 
-/// The two files of an attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum FileKind {
-    /// All its output, as one encoded page.
-    Output,
-    /// The bytes of all its artifacts.
-    Artifacts,
-}
-
-/// One file of one attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct FileId {
-    attempt: ArtifactKey,
-    kind: FileKind,
-}
-
-/// A part of a file. The pieces of one file are sent in order, with none of another file between them.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Piece {
-    file: FileId,
-    file_bytes: u64,
-    offset: u64,
-    content: Bytes,
-}
-
-impl Piece {
-    fn end(&self) -> u64 {
-        self.offset.saturating_add(self.content.len() as u64)
-    }
+/// What a node keeps in memory about the files that it copies and receives.
+#[derive(Default)]
+pub(crate) struct AttemptFileState {
+    pub(crate) copier: CopierState,
+    pub(crate) incoming: IncomingFiles,
 }
 
 /// How output came to a node, other than from an attempt that this cluster granted.
 #[derive(Clone, Copy)]
-enum OutputOrigin {
+pub(crate) enum OutputOrigin {
     /// It is a second copy, or the source of a move sent it. Any node may have it.
     Copied = 0,
     /// Its agent or worker sent it again after the takeover, to the node that its row names.
@@ -93,22 +55,22 @@ enum OutputOrigin {
 
 impl OutputOrigin {
     /// The ID under which the output is stored. It keeps the execution's time, by which output is pruned.
-    fn stored_id(self, tenant: TenantId, execution: ExecutionId) -> ExecutionId {
+    pub(crate) fn stored_id(self, tenant: TenantId, execution: ExecutionId) -> ExecutionId {
         let digest = Hash::of(&[&tenant.0.to_be_bytes()[..], &[self as u8]].concat()).0;
         let mask = digest.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         ExecutionId(execution.0 ^ u128::from(mask))
     }
 }
 
-fn total_bytes(artifacts: &[Artifact]) -> u64 {
+pub(crate) fn total_bytes(artifacts: &[Artifact]) -> u64 {
     artifacts.iter().map(|artifact| artifact.bytes).fold(0, u64::saturating_add)
 }
 
-fn uploads_output(worker: &AttemptWorker) -> bool {
+pub(crate) fn uploads_output(worker: &AttemptWorker) -> bool {
     !matches!(worker, AttemptWorker::Node(_))
 }
 
-impl ShardService<'_> {
+impl AttemptFileService<'_> {
     /// Whether another cluster granted the attempt with this fencing token, or the original of a restored one did.
     pub(crate) fn is_moved_attempt(self, tenant: TenantId, token: u64) -> bool {
         self.deps.machine.read(|replica| replica.is_inherited_token(tenant, token))
@@ -129,7 +91,7 @@ impl ShardService<'_> {
         }
     }
 
-    pub(super) async fn serve_files(self, sender: &str, request: FileRequest) -> Vec<u8> {
+    pub(crate) async fn serve_files(self, sender: &str, request: FileRequest) -> Vec<u8> {
         match request {
             FileRequest::Store { tenant, epoch, pieces } => {
                 codec::encode(&self.store_pieces(sender, &tenant, epoch, pieces).await)

@@ -9,9 +9,9 @@ use escapement_domain::messages::response::{Accepted, CommandResponse, Rejection
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tenants::shard::{Location, ShardRejection};
 
-use super::ShardService;
-use super::directory::Presence;
+use crate::Service;
 use crate::context::error::ServiceError;
+use crate::context::shard_link::Presence;
 
 tokio::task_local! {
     /// Any handler may submit commands, so this cannot be an argument.
@@ -48,10 +48,10 @@ impl RequestEffects {
     }
 }
 
-impl ShardService<'_> {
+impl Service {
     /// Submits a client's command, unless it would create a tenant that the directory has not assigned here.
     pub(crate) async fn submit_on_shard(
-        self,
+        &self,
         mut submission: Submission,
     ) -> Result<CommandResponse, ServiceError> {
         let Submission { client, intent } = &mut submission;

@@ -2,7 +2,7 @@
 //! token.
 //!
 //! A token is valid for one attempt of one execution, and is checked by the node that waits for the attempt.
-//! A callback is forwarded to that node, whichever node receives it. A completion is acknowledged once it is
+//! A callback is forwarded to that node, whichever node or shard receives it. A completion is acknowledged once it is
 //! in the log. Invariant: an invalid token changes nothing and gets no explanation. A late completion with a
 //! once-valid token is recorded, even if the waiting node is gone.
 //!
@@ -21,36 +21,23 @@ use escapement_domain::messages::response::Rejection;
 use escapement_domain::tenants::shard::original_of;
 use escapement_executor::{CallbackMessage, CallbackResponse, CallbackStatus, LeaseToken};
 use escapement_security::Principal;
-use futures::future::BoxFuture;
 
-use super::WorkerService;
-use super::leasing::{LeaseRenewal, ProgressReport};
 use crate::context::caller::{Caller, Consistency};
 use crate::context::consistency::CONSISTENCY_TIMEOUT;
 use crate::context::error::ServiceError;
 use crate::context::read_models::{AttemptEnding, ExecutionRow};
 use crate::workers::agents::gateway::{Delivered, Delivery};
+use crate::workers::leasing::{LeaseRenewal, ProgressReport};
 
 /// The subject of callbacks in the audit log.
 const SUBJECT: &str = "callback";
 
-/// Routes callbacks to the node that waits for the attempt.
-pub trait CallbackRouter: Send + Sync + 'static {
-    /// Forwards a callback to the node named in the token. Returns that node's result and applied index, or
-    /// `None` if it does not respond.
-    fn say(
-        &self,
-        execution: ExecutionId,
-        token: LeaseToken,
-        report_body: CallbackMessage,
-    ) -> BoxFuture<'static, Option<(CallbackResponse, u64)>>;
-
-    /// Whether a token was ever valid for an attempt of this execution, as far as this node can verify
-    /// locally.
-    fn was_good(&self, execution: ExecutionId, token: LeaseToken) -> bool;
+crate::context::feature::feature_service! {
+    /// Callbacks from targets that report the result of an attempt later.
+    CallbackService, callback_service
 }
 
-impl<'a> WorkerService<'a> {
+impl<'a> CallbackService<'a> {
     /// Handles a target's heartbeat.
     ///
     /// # Errors
@@ -69,7 +56,7 @@ impl<'a> WorkerService<'a> {
     /// Records a target's progress, which also counts as a heartbeat.
     ///
     /// # Errors
-    /// As [`WorkerService::target_lives`].
+    /// As [`CallbackService::target_lives`].
     #[boxed('a)]
     pub async fn target_progresses(
         self,
@@ -300,8 +287,8 @@ mod tests {
         let without_attempt = node.machine.read(ClusterState::fork);
         let run = tasks.start_job(&ada, task.id, None).await.expect("started").first;
         let token = format!("cb-1-{}-{:032x}", run.attempts[0].token, 0).parse().expect("a lease token");
-        let workers = node.service.worker_service();
-        assert!(workers.is_held(run.id, token));
+        let callbacks = node.service.callback_service();
+        assert!(callbacks.is_held(run.id, token));
 
         let (machine, locked) = (node.machine.clone(), Arc::new(Barrier::new(2)));
         let applying = locked.clone();
@@ -319,7 +306,7 @@ mod tests {
             })
         });
         locked.wait();
-        let index = workers.await_end(run.id, token).await.expect("ended");
+        let index = callbacks.await_end(run.id, token).await.expect("ended");
         let Ok(()) = applier.join().expect("applied");
         assert_eq!(index, node.machine.applied());
     }

@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::LimitService;
+use crate::Service;
 use crate::context::error::ServiceError;
 
 /// How often a reservation is checked while simultaneous ones are undecided.
@@ -154,14 +154,13 @@ impl Usage {
     }
 }
 
-impl<'a> LimitService<'a> {
+impl Service {
     /// The sizes of a tenant's uploads on this node, by id.
-    pub(super) async fn stored_uploads(
-        self,
+    pub(crate) async fn stored_uploads(
+        &self,
         tenant: TenantId,
     ) -> Result<BTreeMap<ExecutionId, u64>, ServiceError> {
-        let Some(store) = self.gateway.dependencies().ok().and_then(|stores| stores.artifacts.as_ref())
-        else {
+        let Some(store) = self.stores().ok().and_then(|stores| stores.artifacts.as_ref()) else {
             return Ok(BTreeMap::new());
         };
         let keys = store.uploads(tenant).await;
@@ -174,14 +173,14 @@ impl<'a> LimitService<'a> {
     }
 
     /// Reserves space for an upload, or refuses it if the tenant's quota has none.
-    #[boxed('a)]
+    #[boxed]
     pub(crate) async fn reserve(
-        self,
+        &self,
         tenant: TenantId,
         upload: ExecutionId,
         size: UploadSize,
     ) -> Result<ReservedSpace, ServiceError> {
-        let cluster = &self.gateway.dependencies()?.reservations;
+        let cluster = &self.stores()?.reservations;
         let quota = self.deps.machine.read(|replica| replica.quota(tenant).stored_bytes);
         let (UploadSize::Exactly(bytes) | UploadSize::AtMost(bytes)) = size;
         // It is announced without a quota too, because the tenant may get one before the upload ends.

@@ -15,9 +15,8 @@ use escapement_domain::messages::event::Event;
 use escapement_domain::tenants::shard::original_of;
 use parking_lot::Mutex;
 
-use super::OutputOrigin;
 use super::copies::{CopyCheck, FileRetention};
-use crate::admin::shards::ShardService;
+use super::{AttemptFileService, OutputOrigin};
 use crate::context::caller::Consistency;
 use crate::context::read_models::{AttemptRow, ExecutionQuery};
 
@@ -112,22 +111,22 @@ pub struct Handover {
     pub warnings: Vec<String>,
 }
 
-impl<'a> ShardService<'a> {
+impl<'a> AttemptFileService<'a> {
     /// Makes second copies for the lifetime of the node.
     #[boxed('a)]
     pub async fn keep_second_copies(self, retention: FileRetention) {
-        self.gateway.copier.retention.get_or_init(|| retention);
+        self.attempt_files.copier.retention.get_or_init(|| retention);
         futures::future::join(self.copy_new_files(retention), self.sweep_when_needed(retention)).await;
     }
 
     /// Has this node replace its damaged output from the second copies.
     pub fn repair_output(self) {
-        self.gateway.copier.has_damage.store(true, Ordering::Relaxed);
+        self.attempt_files.copier.has_damage.store(true, Ordering::Relaxed);
     }
 
     async fn copy_new_files(self, retention: FileRetention) {
-        let Ok(stores) = self.gateway.dependencies() else { return };
-        let state = &self.gateway.copier;
+        let Ok(stores) = self.stores() else { return };
+        let state = &self.attempt_files.copier;
         let mut waiting = BTreeMap::new();
         loop {
             waiting.append(&mut stores.output.take_flushed());
@@ -187,7 +186,7 @@ impl<'a> ShardService<'a> {
     }
 
     async fn sweep_when_needed(self, retention: FileRetention) {
-        let state = &self.gateway.copier;
+        let state = &self.attempt_files.copier;
         let mut members = BTreeSet::new();
         let mut swept_at = None;
         loop {
@@ -212,7 +211,7 @@ impl<'a> ShardService<'a> {
 
     /// Waits while a member does not respond, because what it has would otherwise be copied a third time.
     async fn sweep(self, retention: FileRetention, has_damage: bool) {
-        let here = self.gateway.dependencies().ok().map(|stores| stores.node);
+        let here = self.stores().ok().map(|stores| stores.node);
         let mut next = Some(SweepCursor::default());
         let mut copied = 0;
         while let Some(cursor) = next.filter(|_| self.deps.outputs.nodes().len() > 1) {
@@ -279,7 +278,7 @@ impl<'a> ShardService<'a> {
         duration: Duration,
     ) -> Result<Handover, String> {
         let mut handover = Handover::default();
-        let Some(retention) = self.gateway.copier.retention.get() else { return Ok(handover) };
+        let Some(retention) = self.attempt_files.copier.retention.get() else { return Ok(handover) };
         let mut check = CopyCheck::start(self, *retention).await;
         check.leaving = Some(node);
         if !check.nodes.contains(&node) {

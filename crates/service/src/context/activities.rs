@@ -23,7 +23,7 @@ use escapement_security::Principal;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::AuditService;
+use crate::Service;
 use crate::context::caller::{Caller, Consistency, fingerprint};
 use crate::context::error::ServiceError;
 use crate::context::read_models::ExecutionRow;
@@ -172,30 +172,30 @@ impl Activities {
     }
 }
 
-impl<'a> AuditService<'a> {
+impl Service {
     /// Queues an action for the event log.
-    pub fn note(self, action: AuditedAction, correlation_id: Arc<str>) {
+    pub fn note(&self, action: AuditedAction, correlation_id: Arc<str>) {
         self.activities.add(action, correlation_id, self.now(), self.clock().monotonic());
     }
 
     /// Queues a caller's action on the cluster.
-    pub(crate) fn note_cluster_activity(self, caller: &Caller, kind: ActivityKind) {
+    pub(crate) fn note_cluster_activity(&self, caller: &Caller, kind: ActivityKind) {
         self.note_in(CLUSTER_TENANT, caller, kind);
     }
 
     /// Queues a caller's read of a tenant's audit data.
-    pub fn note_read(self, caller: &Caller, tenant: &str, what: &str) {
+    pub fn note_read(&self, caller: &Caller, tenant: &str, what: &str) {
         self.note_in(tenant, caller, ActivityKind::AuditRead { what: what.into() });
     }
 
     /// Queues a caller's read of an execution's output or artifacts.
-    pub fn note_execution_read(self, caller: &Caller, row: &ExecutionRow, is_artifact: bool) {
+    pub fn note_execution_read(&self, caller: &Caller, row: &ExecutionRow, is_artifact: bool) {
         let kind = ActivityKind::ExecutionRead { is_artifact, of: Some((row.task, row.id)), since: Since };
         self.note_in(caller.tenant(), caller, kind);
     }
 
     /// Queues a change of a node's token verification keys; `source` is their file or URL.
-    pub fn record_key_change(self, node: NodeId, source: &str) {
+    pub fn record_key_change(&self, node: NodeId, source: &str) {
         let kind = ActivityKind::TokenKeysChanged { source: source.into() };
         let subject = node_subject(node).into();
         self.note(
@@ -204,15 +204,15 @@ impl<'a> AuditService<'a> {
         );
     }
 
-    fn note_in(self, tenant: &str, caller: &Caller, kind: ActivityKind) {
+    fn note_in(&self, tenant: &str, caller: &Caller, kind: ActivityKind) {
         let subject = caller.principal.subject.as_str().into();
         let action = AuditedAction { tenant: tenant.into(), kind, subject, address: "".into() };
         self.note(action, caller.correlation_id.clone());
     }
 
     /// Writes queued activities to the log for as long as the node runs.
-    #[boxed('a)]
-    pub async fn write_activities(self, node: NodeId) {
+    #[boxed]
+    pub async fn write_activities(&self, node: NodeId) {
         loop {
             let wait = self.activities.next_due().map(|due| due.saturating_sub(self.clock().monotonic()));
             tokio::select! {
@@ -232,9 +232,9 @@ impl<'a> AuditService<'a> {
     }
 
     /// Records a repair that a node made at `at`. Repeated under the same key, it is recorded once.
-    #[boxed('a)]
+    #[boxed]
     pub async fn record_repair(
-        self,
+        &self,
         node: NodeId,
         kind: ActivityKind,
         at: Timestamp,
@@ -254,7 +254,7 @@ impl<'a> AuditService<'a> {
     }
 
     async fn record_activities(
-        self,
+        &self,
         node: NodeId,
         batch: &[Activity],
         key: &str,
