@@ -1,6 +1,6 @@
 //! The one scanner of `{{…}}`. It finds the text between braces, and gives it no meaning.
 //!
-//! `tests/tidy.rs` keeps all other code from looking for braces. Every function takes linear time.
+//! `tests/tidy` keeps all other code from looking for braces. Every function takes linear time.
 
 use std::ops::Range;
 
