@@ -2,6 +2,8 @@
 //!
 //! These checks would otherwise be repeated in every review.
 
+mod areas;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -7,34 +7,38 @@
 //! Invariants: a change is acknowledged only after this node has applied it, so the next read here sees it;
 //! reads are linearizable unless the caller opts out. Does not contain: HTTP, wire formats, domain rules.
 //!
-//! Each feature has a folder, with the same name in the crates for responses, the API and the CLI.
+//! The features are grouped into areas, which the API's handlers, the CLI and the dashboard have too. An area uses only
+//! those above it in this table, and [`Service`] holds the state of all of them.
 //!
-//! | folder | covers |
-//! | --- | --- |
-//! | `tasks` | creating, changing, listing and applying definitions |
-//! | `starts` | who may start a task in each way, and the checks before an attempt |
-//! | `executions` | executions, attempts, output, artifacts, dead letters |
-//! | `ledger` | the verdicts of due occurrences, and the health that follows from them |
-//! | `problems` | the one list of what needs a person |
-//! | `dates` | joins and waits by date, and reruns |
-//! | `delays` | where the time of an execution went |
-//! | `changes` | who changed tasks and settings, and undoing it |
-//! | `test_results` | the cases of JUnit reports, merged from artifacts |
-//! | `schedules` | calendars, single occurrences, backfills, forecasts, explanations |
-//! | `workflows` | runs of chains and workflows, approvals, published events |
-//! | `timers` | setting, cancelling and listing timers |
-//! | `hooks` | inbound webhooks |
-//! | `workers` | workers, leases, callbacks |
-//! | `agents` | join tokens, agents, and the requests that agents send |
-//! | `limits` | pools, concurrency limits, circuit breakers, queues, quotas |
-//! | `notifications`, `alerts` | notification rules, messages and channels; alert rules on metrics |
-//! | `monitors` | jobs that run elsewhere and report by pings |
-//! | `reports` | statistics and compliance reports |
-//! | `secrets` | secrets, their scopes, master keys |
-//! | `access` | API keys, grants, revoked tokens, disabled users, tenants |
-//! | `shards` | the link between clusters, the directory of tenants, moves, exports and imports |
-//! | `audit` | events, hash chains, legal holds |
-//! | `cluster` | membership, configuration, backups |
+//! | area | folder | covers |
+//! | --- | --- | --- |
+//! | [`context`] | | the caller and their scope, errors, consistent reads, submitting commands, the ports |
+//! | [`tasks`] | | creating, checking, changing, listing, applying and manually starting tasks |
+//! | | `schedules` | calendars, single occurrences, backfills, forecasts, explanations |
+//! | | `ledger` | the verdicts of due occurrences, and the health that follows from them |
+//! | | `timers` | setting, cancelling and listing timers |
+//! | | `secrets` | secrets and their scopes |
+//! | [`runs`] | `starts` | the checks before an attempt |
+//! | | `executions` | executions, attempts, output, artifacts, dead letters |
+//! | | `attempt_files` | where output and artifacts are stored: second copies, backups, moves |
+//! | | `workflows` | runs of chains and workflows, approvals, published events |
+//! | | `dates` | joins and waits by date, and reruns |
+//! | | `hooks` | inbound webhooks |
+//! | | `test_results` | the cases of JUnit reports, merged from artifacts |
+//! | [`workers`] | | workers and leases |
+//! | | `agents` | join tokens, agents, and the requests that agents send |
+//! | | `limits` | pools, concurrency limits, circuit breakers, queues, quotas |
+//! | [`insight`] | `reports` | statistics and compliance reports |
+//! | | `delays` | where the time of an execution went |
+//! | | `audit` | events, hash chains, legal holds |
+//! | [`monitoring`] | `problems` | the one list of what needs a person |
+//! | | `notifications`, `alerts` | notification rules, messages and channels; alert rules on metrics |
+//! | | `monitors` | jobs that run elsewhere and report by pings |
+//! | [`admin`] | `access` | API keys, grants, revoked tokens, disabled users, tenants |
+//! | | `changes` | who changed tasks and settings, and undoing it |
+//! | | `shards` | the directory of tenants, routing, moves, exports and imports |
+//! | | `callbacks` | results that a target reports later, to any node of any shard |
+//! | | `cluster` | membership, configuration, master keys, backups |
 
 pub mod admin;
 pub mod context;

@@ -1,4 +1,4 @@
-//! Administration: access, the log of changes, master keys, shards and the cluster.
+//! Administration: access, the log of changes, shards, callbacks across them, and the cluster.
 
 pub mod access;
 pub mod callbacks;

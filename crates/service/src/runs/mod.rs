@@ -1,4 +1,4 @@
-//! Runs of tasks: starts, executions, workflows, dependencies by date, hooks and test results.
+//! Runs of tasks: starts, executions and their files, workflows, dependencies by date, hooks and test results.
 
 pub mod attempt_files;
 pub mod dates;

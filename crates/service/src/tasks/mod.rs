@@ -1,4 +1,4 @@
-//! Task definitions: creating, changing, listing and applying them.
+//! Tasks: creating, changing, listing and applying them, and their schedules, ledger, timers and secrets.
 
 pub mod apply;
 pub(crate) mod apply_order;

@@ -1,4 +1,4 @@
-//! Workers, and the leases of external ones.
+//! Workers, the leases of external ones, agents, and the limits on work.
 
 pub mod agents;
 pub mod exchange;

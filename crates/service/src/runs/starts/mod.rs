@@ -4,7 +4,8 @@
 //! neither permissions nor JSON Schemas. A request is checked when it arrives. A start without a request opens
 //! unchecked, and is checked before each attempt.
 //!
-//! Does not contain: the check of an attempt's own values, which its executor makes as it substitutes them.
+//! Does not contain: the rights of a request, which [`Caller`](crate::Caller) checks; the check of an attempt's own values,
+//! which its executor makes as it substitutes them.
 
 mod attempts;
 mod run_values;
