@@ -153,7 +153,9 @@ async fn quarter_samples(
 ) -> Result<Vec<Sample>, PageError> {
     let executions = visitor.call.service.execution_service();
     let mut samples = Vec::new();
-    for (at, metrics) in executions.quarters(&visitor.caller, (from, now.plus(DAY.length))).await? {
+    for (at, metrics) in
+        executions.quarter_hour_aggregates(&visitor.caller, (from, now.plus(DAY.length))).await?
+    {
         let all = Status::ALL.map(|status| Sample { at, status, count: metrics.of_status(status) as usize });
         samples.extend(all.into_iter().filter(|sample| sample.count > 0));
     }

@@ -197,7 +197,7 @@ pub trait ReadModels: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn quarters(
+    fn quarter_hour_aggregates(
         &self,
         tenant: TenantId,
         range: TimeWindow,
@@ -531,7 +531,7 @@ impl ReadModels for Projections {
         Projections::statistics(self, tenant)
     }
 
-    fn quarters(
+    fn quarter_hour_aggregates(
         &self,
         tenant: TenantId,
         (from, to): TimeWindow,

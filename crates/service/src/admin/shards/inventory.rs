@@ -147,8 +147,9 @@ impl<'a> ShardService<'a> {
         let now = self.unix_millis();
         let elapsed = QUARTER.0 + now % QUARTER.0;
         let [from, to] = [now.saturating_sub(elapsed), now].map(|at| Timestamp(0).plus(Span(at)));
-        let quarters = self.deps.read_models.quarters(tenant, (from, to)).ok()?;
-        let fires: u64 = quarters.iter().map(|(_, all)| all.count() - all.of_status(Status::Skipped)).sum();
+        let quarter_hours = self.deps.read_models.quarter_hour_aggregates(tenant, (from, to)).ok()?;
+        let fires: u64 =
+            quarter_hours.iter().map(|(_, all)| all.count() - all.of_status(Status::Skipped)).sum();
         self.deps.read_models.complete().then_some(fires * Span::minutes(60).0 / elapsed)
     }
 }

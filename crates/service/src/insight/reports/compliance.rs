@@ -86,8 +86,11 @@ impl ReportService<'_> {
                 .read(|replica| replica.tenants().get(tenant.0 as usize).map_or(0, |it| it.head.sequence));
             let is_long = head.saturating_sub(tally.chain.last.sequence) > UNDIGESTED_EVENTS_MAX;
             self.tally_events(tenant, &mut tally, is_long.then_some(DIGEST_EVENTS)).await?;
-            executions =
-                models.quarters(tenant, (range.from, range.to))?.iter().map(|(_, it)| it.count()).sum();
+            executions = models
+                .quarter_hour_aggregates(tenant, (range.from, range.to))?
+                .iter()
+                .map(|(_, it)| it.count())
+                .sum();
         }
         let limit = if label.is_some() { usize::MAX } else { 0 };
         let query = FiresQuery { range, task: None, after: None, limit };

@@ -71,7 +71,9 @@ impl ReportService<'_> {
             && let Some(query) = &query.by_quarters()
         {
             let limit = query.tasks.unwrap_or(LISTED_TASKS_MAX);
-            return self.add_up(caller, tenant, query, models.quarters(tenant, range)?, limit).await;
+            return self
+                .add_up(caller, tenant, query, models.quarter_hour_aggregates(tenant, range)?, limit)
+                .await;
         }
         let mut tally = Tally::new(query);
         if let Some(step) = query.step {

@@ -153,8 +153,8 @@ impl<'a> ReportService<'a> {
         let range = (query.from, query.to);
         let _turn = self.take_turn(caller, LargeRead::Statistics).await;
 
-        let quarters = self.deps.read_models.quarters(tenant, range)?;
-        let count: u64 = quarters.iter().map(|(_, aggregates)| aggregates.count()).sum();
+        let quarter_hours = self.deps.read_models.quarter_hour_aggregates(tenant, range)?;
+        let count: u64 = quarter_hours.iter().map(|(_, aggregates)| aggregates.count()).sum();
         if let Some(tasks) = self.few_tasks(caller, query).await? {
             if let Some(widened) = query.by_quarters()
                 && self.are_busy(tenant, &tasks, range, count)?
@@ -169,7 +169,7 @@ impl<'a> ReportService<'a> {
         if count > EXECUTIONS_MAX as u64
             && let Some(query) = query.by_quarters()
         {
-            drop(quarters);
+            drop(quarter_hours);
             return self.sum_rollups(caller, tenant, &query, None).await.map(Some);
         }
         let is_of_all = query.label.is_none() && caller.principal.limits.is_none();
@@ -177,7 +177,7 @@ impl<'a> ReportService<'a> {
             && is_of_all
             && let (Some(limit), Some(query)) = (query.tasks, query.by_quarters())
         {
-            return self.add_up(caller, tenant, &query, quarters, limit).await.map(Some);
+            return self.add_up(caller, tenant, &query, quarter_hours, limit).await.map(Some);
         }
         if count > COUNTED_MAX && self.has_few_tasks(tenant) && query.by_quarters().is_some() {
             return self.sum_rollups(caller, tenant, query, None).await.map(Some);
@@ -185,7 +185,7 @@ impl<'a> ReportService<'a> {
 
         let is_within = |at: Timestamp| at >= query.from && at.plus(QUARTER) <= query.to;
         let certain =
-            quarters.iter().filter(|(at, _)| is_within(*at)).map(|(_, aggregates)| aggregates.count());
+            quarter_hours.iter().filter(|(at, _)| is_within(*at)).map(|(_, aggregates)| aggregates.count());
         if certain.sum::<u64>() > EXECUTIONS_MAX as u64 {
             return Ok(None);
         }
@@ -215,8 +215,13 @@ impl<'a> ReportService<'a> {
         if let Some(tenant) = self.tenant_number(caller.tenant()) {
             let reached = tasks.iter().copied().filter(|task| self.reaches_task(caller, *task));
             let reached: BTreeSet<TaskId> = reached.collect();
-            let count =
-                self.deps.read_models.quarters(tenant, (from, to))?.iter().map(|(_, it)| it.count()).sum();
+            let count = self
+                .deps
+                .read_models
+                .quarter_hour_aggregates(tenant, (from, to))?
+                .iter()
+                .map(|(_, it)| it.count())
+                .sum();
             if self.are_busy(tenant, &reached, (from, to), count)? {
                 let mut collector = RollupCollector::by_task(Some(Box::new(|task| reached.contains(&task))));
                 self.deps.read_models.collect(tenant, (from, to), &mut collector).await?;
@@ -328,11 +333,11 @@ impl<'a> ReportService<'a> {
         caller: &Caller,
         tenant: TenantId,
         query: &StatisticsQuery,
-        quarters: Vec<(Timestamp, ExecutionAggregates)>,
+        quarter_hours: Vec<(Timestamp, ExecutionAggregates)>,
         limit: usize,
     ) -> Result<Statistics, ServiceError> {
         let mut tally = Tally::new(query);
-        for (at, aggregates) in quarters {
+        for (at, aggregates) in quarter_hours {
             tally.total.join(&aggregates);
             tally.step_of(at).into_iter().for_each(|step| step.join(&aggregates));
         }
@@ -395,9 +400,10 @@ mod tests {
             service.report_service().statistics(&ada, &query).await.expect("counted").expect("not too many");
         assert_eq!((counted.total.count(), counted.total.failed(), counted.left_out), (7, 5, Some(0)));
         let tenant = service.tenant_number("acme").expect("a known tenant");
-        let quarters = service.execution_service().quarters(&ada, day).await.expect("it exists");
+        let quarter_hours =
+            service.execution_service().quarter_hour_aggregates(&ada, day).await.expect("it exists");
         let added_up =
-            service.report_service().add_up(&ada, tenant, &query, quarters, 3).await.expect("added up");
+            service.report_service().add_up(&ada, tenant, &query, quarter_hours, 3).await.expect("added up");
         assert_eq!(added_up, Statistics { left_out: None, ..counted.clone() });
         let names: Vec<_> = counted.tasks.iter().filter_map(|(_, name, _)| name.as_deref()).collect();
         assert_eq!(names, ["worse", "bad", "good"]);

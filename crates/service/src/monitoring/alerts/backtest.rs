@@ -78,11 +78,13 @@ impl<'a> AlertService<'a> {
         let _turn = self.take_turn(caller, LargeRead::History).await;
         let baseline = if rule.limit.is_some() { Span::ZERO } else { Span::hours(24 * (BASELINE_DAYS + 1)) };
         let since = from.minus(rule.over.max(baseline));
-        let quarters = self.deps.read_models.quarters(tenant, (since, to))?;
-        let count: u64 = quarters.iter().map(|(_, quarter)| quarter.count()).sum();
-        let recorded =
-            quarters.first().zip(quarters.last()).map(|(first, last)| (first.0, last.0.plus(QUARTER)));
-        drop(quarters);
+        let quarter_hours = self.deps.read_models.quarter_hour_aggregates(tenant, (since, to))?;
+        let count: u64 = quarter_hours.iter().map(|(_, quarter)| quarter.count()).sum();
+        let recorded = quarter_hours
+            .first()
+            .zip(quarter_hours.last())
+            .map(|(first, last)| (first.0, last.0.plus(QUARTER)));
+        drop(quarter_hours);
         if let Some((first, last)) = recorded.filter(|_| count > EXECUTIONS_MAX as u64) {
             let tested = (from, to.min(last.plus(rule.over).plus(HOUR)));
             return match rule.figure {

@@ -148,7 +148,8 @@ impl<'a> AlertService<'a> {
         let mut collector = RollupCollector::totals(self.scope(caller, rule));
         let mut windows = Vec::new();
         for (from, to) in rule.periods(self.now()) {
-            let count: u64 = models.quarters(tenant, (from, to))?.iter().map(|(_, it)| it.count()).sum();
+            let count: u64 =
+                models.quarter_hour_aggregates(tenant, (from, to))?.iter().map(|(_, it)| it.count()).sum();
             if count <= EXACT_WINDOW_MAX {
                 let query = ExecutionQuery { from: Some(from), to: Some(to), ..ExecutionQuery::newest(PAGE) };
                 let rows = self

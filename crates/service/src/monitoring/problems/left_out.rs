@@ -53,11 +53,11 @@ pub(super) fn problem(
     let cause = format!("`if_offline: skip` left out {}", listed(names, NAMES_SHOWN_MAX));
 
     let id = run.to_string();
-    let mut words = vec!["task", "run", "--like", &id];
+    let mut arguments = vec!["task", "run", "--like", &id];
     if hosts.len() <= NAMED_HOSTS_MAX && places.keys().all(|place| matches!(place, Place::Host(_))) {
-        words.extend(hosts.iter().flat_map(|host| ["--on", &**host]));
+        arguments.extend(hosts.iter().flat_map(|host| ["--on", &**host]));
     }
-    let remedy = Remedy::of("run what was left out", &words);
+    let remedy = Remedy::of("run what was left out", &arguments);
 
     let name = caller.name_by_id(replica, task.tenant, task.id);
     Some(Problem {

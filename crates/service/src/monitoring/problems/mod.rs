@@ -140,9 +140,9 @@ impl Remedy {
     pub const CLOSE: &str = "close it";
 
     /// A command of `escapement`. Each word is quoted for a shell, because names are user text.
-    fn of(purpose: &'static str, words: &[&str]) -> Self {
-        let words = Vec::from_iter(words.iter().map(|word| shell::quote(word)));
-        Self { purpose, command: format!("escapement {}", words.join(" ")) }
+    fn of(purpose: &'static str, arguments: &[&str]) -> Self {
+        let arguments = Vec::from_iter(arguments.iter().map(|argument| shell::quote(argument)));
+        Self { purpose, command: format!("escapement {}", arguments.join(" ")) }
     }
 }
 

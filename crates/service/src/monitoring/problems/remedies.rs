@@ -78,8 +78,8 @@ impl ProblemService<'_> {
             Source::JoinByDate => match oldest.predecessor() {
                 Some(predecessor) => {
                     let (other, _) = self.source_of(caller, predecessor)?;
-                    let words = ["resolve", &other, "--at", &from, "--reason", "REASON", "--continue"];
-                    Remedy::of("go on without its predecessor", &words)
+                    let arguments = ["resolve", &other, "--at", &from, "--reason", "REASON", "--continue"];
+                    Remedy::of("go on without its predecessor", &arguments)
                 }
                 None => Remedy::of("run it for that date", &["task", "rerun", &name, "--date", &from]),
             },

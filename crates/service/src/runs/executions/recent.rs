@@ -25,7 +25,7 @@ impl<'a> ExecutionService<'a> {
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
-    pub async fn quarters(
+    pub async fn quarter_hour_aggregates(
         self,
         caller: &Caller,
         range: TimeWindow,
@@ -33,7 +33,7 @@ impl<'a> ExecutionService<'a> {
         caller.may(Permission::Read)?;
         self.await_history(caller.consistency).await?;
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };
-        Ok(self.deps.read_models.quarters(tenant, range)?)
+        Ok(self.deps.read_models.quarter_hour_aggregates(tenant, range)?)
     }
 
     /// Returns the latest failure in the range of each task that has not succeeded since, newest first.
