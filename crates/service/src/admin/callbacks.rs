@@ -20,7 +20,6 @@ use escapement_domain::messages::command::{AttemptOutcome, Request};
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::tenants::shard::original_of;
 use escapement_executor::{CallbackMessage, CallbackResponse, CallbackStatus, LeaseToken};
-use escapement_security::Principal;
 
 use crate::context::caller::{Caller, Consistency};
 use crate::context::consistency::CONSISTENCY_TIMEOUT;
@@ -259,9 +258,7 @@ impl<'a> CallbackService<'a> {
 
 /// The caller that represents a target.
 fn target(tenant: Arc<str>, correlation_id: Arc<str>) -> Caller {
-    let principal =
-        Principal { subject: SUBJECT.into(), tenant: tenant.to_string(), roles: Vec::new(), limits: None };
-    Caller { principal, correlation_id, idempotency: None, consistency: Consistency::Linearizable }
+    Caller::internal(SUBJECT.into(), &tenant, correlation_id, Consistency::Linearizable)
 }
 
 #[cfg(test)]

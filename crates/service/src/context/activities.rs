@@ -19,7 +19,6 @@ use escapement_domain::messages::command::{Idempotency, Request};
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tenants::activity::{Activity, ActivityKind};
 use escapement_domain::tenants::security::SecurityRequest;
-use escapement_security::Principal;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -261,12 +260,8 @@ impl Service {
     ) -> Result<(), ServiceError> {
         let subject = node_subject(node);
         let idempotency = Idempotency { key: key.into(), digest: fingerprint(&subject, &[key]) };
-        let caller = Caller {
-            principal: Principal { subject, tenant: CLUSTER_TENANT.into(), roles: Vec::new(), limits: None },
-            correlation_id: "activities".into(),
-            idempotency: Some(idempotency),
-            consistency: Consistency::Local,
-        };
+        let mut caller = Caller::internal(subject, CLUSTER_TENANT, "activities".into(), Consistency::Local);
+        caller.idempotency = Some(idempotency);
         let request = SecurityRequest::Note { activities: batch.to_vec(), since: Since };
         self.execute(&caller, Intent::Shared(Request::Security(request))).await.map(drop)
     }

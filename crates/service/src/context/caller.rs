@@ -34,6 +34,17 @@ pub enum Consistency {
 }
 
 impl Caller {
+    /// A caller without roles or an idempotency key, for a command that the service has authorized in another way.
+    pub(crate) fn internal(
+        subject: String,
+        tenant: &str,
+        correlation_id: Arc<str>,
+        consistency: Consistency,
+    ) -> Self {
+        let principal = Principal { subject, tenant: tenant.into(), roles: Vec::new(), limits: None };
+        Self { principal, correlation_id, idempotency: None, consistency }
+    }
+
     /// The caller's tenant.
     #[must_use]
     pub fn tenant(&self) -> &str {
@@ -97,12 +108,5 @@ pub(crate) fn may_audit<'c>(caller: &'c Caller, tenant: Option<&'c str>) -> Resu
 
 /// The caller of a node's own requests.
 pub(crate) fn node_caller(node: NodeId) -> Caller {
-    let subject = format!("node {node}");
-    let principal = Principal { subject, tenant: CLUSTER_TENANT.into(), roles: Vec::new(), limits: None };
-    Caller {
-        principal,
-        correlation_id: "configuration".into(),
-        idempotency: None,
-        consistency: Consistency::Local,
-    }
+    Caller::internal(format!("node {node}"), CLUSTER_TENANT, "configuration".into(), Consistency::Local)
 }

@@ -201,6 +201,11 @@ impl ServiceError {
         Self::Broken { detail: detail.into() }
     }
 
+    /// A request with one invalid field.
+    pub(crate) fn invalid(pointer: &str, detail: String) -> Self {
+        Self::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail }] }
+    }
+
     /// The errors that a form or a response lists for this error, if it is a refusal of the request's content.
     ///
     /// # Errors

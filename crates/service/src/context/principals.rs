@@ -6,7 +6,7 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::tenants::rules::security::StoredApiKey;
 use escapement_domain::tenants::security::{KeyLimits, Suspension};
 use escapement_security::grants::GrantedRole;
-use escapement_security::{CustomRoles, Principal, Role, TokenError};
+use escapement_security::{CustomRoles, Keys, Principal, Role, TokenError};
 
 use crate::Service;
 
@@ -57,6 +57,11 @@ impl From<&StoredApiKey> for ApiKeyView {
 }
 
 impl Service {
+    /// The roles that the configuration defines.
+    pub(crate) fn custom_roles(&self) -> CustomRoles {
+        Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default()
+    }
+
     /// Adds the roles that are granted to a principal and its groups. A role that is no longer configured gives nothing.
     pub fn add_grants(&self, principal: &mut Principal, groups: &[String], custom: impl Fn() -> CustomRoles) {
         let granted = self.deps.machine.read(|replica| {

@@ -16,7 +16,7 @@ impl TaskService<'_> {
     pub(super) fn unknown_roles(self, definition: &Definition, pointer: &str) -> Vec<ValidationError> {
         let unknown = definition.action.steps().iter().filter_map(|step| {
             let role = step.approval()?.role.as_deref()?;
-            let roles = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
+            let roles = self.custom_roles();
             let detail = roles.named(role).err()?;
             let pointer = format!("{pointer}/action/steps/{}/approval/role", step.name);
             Some(ValidationError { pointer, detail })

@@ -13,7 +13,7 @@ use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::{Author, Definition};
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, ApiKey, KeyLimits};
 use escapement_formats::json::ValidationError;
-use escapement_security::{CustomRole, CustomRoles, Keys, Permission, Principal, Role};
+use escapement_security::{CustomRole, CustomRoles, Permission, Principal, Role};
 use escapement_task_files::tasks::placed_actions;
 use serde_json::Value;
 
@@ -243,7 +243,7 @@ impl TaskService<'_> {
     }
 
     fn origin_of(self, execution: ExecutionId) -> Result<Origin, String> {
-        let custom = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
+        let custom = self.custom_roles();
         self.deps.machine.read(|replica| {
             let open = replica.execution(execution).ok_or("the execution has ended")?;
             let owner = replica.task(open.tenant, open.task).ok_or("the task was deleted")?.owner.clone();

@@ -217,7 +217,7 @@ fn check_bulk_size(count: usize) -> Result<(), ServiceError> {
         return Ok(());
     }
     let detail = format!("at most {BULK_TASKS_MAX} tasks are allowed, got {count}");
-    Err(ServiceError::Invalid { faults: vec![ValidationError { pointer: String::new(), detail }] })
+    Err(ServiceError::invalid("", detail))
 }
 
 /// The idempotency key of the part that starts at item `first`. The first part uses the client's key, so that

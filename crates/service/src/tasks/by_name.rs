@@ -12,7 +12,7 @@ use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::name::TaskName;
-use escapement_formats::json::{Node, ValidationError, shown};
+use escapement_formats::json::{Node, shown};
 use escapement_security::Permission;
 use escapement_task_files::tasks::{
     RequestedState, TaskNames, ValidatedTask, predecessor_names, written_predecessors,
@@ -252,5 +252,5 @@ fn same_name(written: &TaskName, name: &str) -> Result<(), ServiceError> {
         return Ok(());
     }
     let detail = format!("must match the task name in the path, `{}`", shown(name));
-    Err(ServiceError::Invalid { faults: vec![ValidationError { pointer: "/name".into(), detail }] })
+    Err(ServiceError::invalid("/name", detail))
 }

@@ -13,7 +13,7 @@ use escapement_domain::tenants::grant::GROUP_SUBJECT;
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, KeyLimits};
 use escapement_domain::workflows::{Call, CallAuthor, StepWork};
 use escapement_security::grants::GrantedRole;
-use escapement_security::{CustomRoles, Keys, Principal, Role};
+use escapement_security::{CustomRoles, Principal, Role};
 
 use super::TaskService;
 use crate::{Caller, Consistency};
@@ -81,7 +81,7 @@ impl TaskService<'_> {
     pub(crate) fn principal_of_key(self, tenant: &str, subject: &str) -> Option<Principal> {
         let mut author = CallAuthor::default();
         subject.clone_into(&mut author.subject);
-        let custom = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
+        let custom = self.custom_roles();
         self.deps.machine.read(|replica| as_principal(replica, tenant, &author, &custom))
     }
 
@@ -142,7 +142,7 @@ impl TaskService<'_> {
             )
         };
 
-        let custom = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
+        let custom = self.custom_roles();
         let principal = as_principal(replica, tenant, author, &custom)
             .ok_or_else(|| refusal("is disabled or revoked, and may not start the called task"))?;
         let caller = Caller {

@@ -104,9 +104,7 @@ impl<'a> TaskService<'a> {
                 true => "the task's definition is too large for a bulk start: start its jobs singly",
                 false => "a bulk start needs a task with `overlap: allow` and without steps",
             };
-            return Err(ServiceError::Invalid {
-                faults: vec![ValidationError { pointer: String::new(), detail: detail.into() }],
-            });
+            return Err(ServiceError::invalid("", detail.into()));
         }
 
         let declared = task.definition.open_definition()?.parameters;

@@ -22,7 +22,6 @@ use escapement_domain::tasks::parameter_kinds::{
 use escapement_domain::tasks::parameters::{Parameter, by_name};
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tenants::security::SecurityRequest;
-use escapement_formats::json::ValidationError;
 use escapement_security::{Vault, VaultError};
 
 use super::TaskService;
@@ -108,9 +107,7 @@ impl TaskService<'_> {
             if text.len() + defaults > PARAMETER_VALUES_BYTES_MAX {
                 let detail =
                     format!("once they are encrypted, the values exceed {PARAMETER_VALUES_BYTES_MAX} bytes");
-                return Err(ServiceError::Invalid {
-                    faults: vec![ValidationError { pointer: "/parameters".into(), detail }],
-                });
+                return Err(ServiceError::invalid("/parameters", detail));
             }
             job.parameters = Some(Sealed::in_clear(text.into_bytes()));
         }

@@ -15,8 +15,7 @@ use escapement_domain::messages::response::Rejection;
 use escapement_domain::tenants::rules::api_keys::KeyRefusal;
 use escapement_domain::tenants::rules::security::StoredApiKey;
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, ApiKey, KeyLimits, SecurityRequest, Suspension};
-use escapement_formats::json::ValidationError;
-use escapement_security::{ApiKeyText, CustomRoles, Keys, Permission, Principal, Role, TokenError};
+use escapement_security::{ApiKeyText, CustomRoles, Permission, Principal, Role, TokenError};
 
 use super::AccessService;
 use super::input::api_key_name;
@@ -71,9 +70,7 @@ fn may_get_secret(caller: &Caller, roles: &[Role]) -> Result<(), ServiceError> {
     // The key would not inherit the limits.
     if caller.principal.limits.is_some() {
         let detail = "a limited API key cannot create API keys, or rotate them".into();
-        return Err(ServiceError::Invalid {
-            faults: vec![ValidationError { pointer: String::new(), detail }],
-        });
+        return Err(ServiceError::invalid("", detail));
     }
     let given = |permission: &&Permission| roles.iter().any(|role| role.has(**permission));
     Permission::ALL.iter().filter(given).try_for_each(|permission| caller.may(*permission))
@@ -185,7 +182,7 @@ impl<'a> AccessService<'a> {
 
     /// A rotation needs the rights with which the caller could have created the key as it is.
     fn may_rotate(self, caller: &Caller, key: &ApiKey) -> Result<(), ServiceError> {
-        let custom = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
+        let custom = self.custom_roles();
         let roles = Vec::from_iter(key.roles.iter().filter_map(|role| custom.named(role).ok()));
         may_get_secret(caller, &roles)?;
 

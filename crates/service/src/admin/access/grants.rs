@@ -13,7 +13,7 @@ use escapement_domain::tenants::grant::{GROUP_SUBJECT, Grant, StoredGrant};
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityRequest};
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::grants::{GrantedRole, TASK_PERMISSIONS};
-use escapement_security::{CustomRoles, Keys, Permission, SUBJECT_BYTES_MAX};
+use escapement_security::{CustomRoles, Permission, SUBJECT_BYTES_MAX};
 use escapement_task_files::tasks::{check_name, labels};
 use utoipa::ToSchema;
 
@@ -87,7 +87,7 @@ fn may_give(caller: &Caller, granted: &GrantedRole) -> Result<(), ServiceError> 
 impl<'a> AccessService<'a> {
     /// A key has the grants on its name, so a caller who gets its secret must be able to give those grants.
     pub(super) fn may_name_key(self, caller: &Caller, name: &str, remedy: &str) -> Result<(), ServiceError> {
-        let custom = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
+        let custom = self.custom_roles();
         let is_withheld = |grant: &Grant| {
             grant.subject.strip_prefix(API_KEY_SUBJECT) == Some(name)
                 && (GrantedRole::of(grant, &custom).is_ok_and(|granted| may_give(caller, &granted).is_err())
@@ -116,11 +116,8 @@ impl<'a> AccessService<'a> {
         custom: &CustomRoles,
     ) -> Result<(StoredGrant, bool), ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        let invalid = |pointer: &str, detail: String| ServiceError::Invalid {
-            faults: vec![ValidationError { pointer: pointer.into(), detail }],
-        };
         if caller.principal.limits.is_some() {
-            return Err(invalid("", "a limited API key cannot grant roles".into()));
+            return Err(ServiceError::invalid("", "a limited API key cannot grant roles".into()));
         }
         grant_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
         let mut grant = Grant {
@@ -129,9 +126,10 @@ impl<'a> AccessService<'a> {
             labels: key_labels(&wanted.labels),
             ..Grant::default()
         };
-        let granted = GrantedRole::of(&grant, custom).map_err(|detail| invalid("/role", detail))?;
+        let granted =
+            GrantedRole::of(&grant, custom).map_err(|detail| ServiceError::invalid("/role", detail))?;
         if !granted.has(Permission::Read) {
-            return Err(invalid(
+            return Err(ServiceError::invalid(
                 "/role",
                 format!("`{}` cannot read tasks, so it gives nothing on labels", grant.role),
             ));
@@ -142,7 +140,7 @@ impl<'a> AccessService<'a> {
                 .is_some_and(|key| key.limits.restricts_resources())
         };
         if self.deps.machine.read(is_limited) {
-            return Err(invalid("/subject", "this API key is limited to labels or queues, which a grant cannot widen; create a key with `--no-role`".into()));
+            return Err(ServiceError::invalid("/subject", "this API key is limited to labels or queues, which a grant cannot widen; create a key with `--no-role`".into()));
         }
         grant.is_vouched = self.workflow_service().vouches_for(caller, &grant.role);
         let is_new = self.grants(caller).await?.iter().all(|(other, _)| **other != *name);

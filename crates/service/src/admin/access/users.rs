@@ -13,7 +13,6 @@ use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::tenants::rules::security::DisabledUser;
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityRequest};
-use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 use super::AccessService;
@@ -44,11 +43,11 @@ impl<'a> AccessService<'a> {
         kept_keys: Vec<Arc<str>>,
     ) -> Result<(), ServiceError> {
         caller.may(Permission::ManageTokens)?;
-        let invalid = |pointer: &str, detail: String| ServiceError::Invalid {
-            faults: vec![ValidationError { pointer: pointer.into(), detail }],
-        };
         if subject == caller.principal.subject {
-            return Err(invalid("/subject", "you cannot disable yourself: ask another administrator".into()));
+            return Err(ServiceError::invalid(
+                "/subject",
+                "you cannot disable yourself: ask another administrator".into(),
+            ));
         }
         if !kept_keys.is_empty() {
             self.require(Capability::KeySuspensions, "suspended API keys").await?;
@@ -62,7 +61,7 @@ impl<'a> AccessService<'a> {
             let detail = format!(
                 "this would suspend the API key `{own}`, which you are using: keep it, or use a token"
             );
-            return Err(invalid("/keep_keys", detail));
+            return Err(ServiceError::invalid("/keep_keys", detail));
         }
 
         let request = SecurityRequest::DisableUser { subject, since: Since, kept_keys };

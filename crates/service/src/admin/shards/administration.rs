@@ -227,7 +227,7 @@ impl<'a> ShardService<'a> {
             let known = [vec![self.deps.name.clone()], self.peers()].concat().join(", ");
             let detail =
                 format!("`{}` is not a name or URL in [shards.clusters]; the shards are {known}", shown(to));
-            ServiceError::Invalid { faults: vec![ValidationError { pointer: "/to".into(), detail }] }
+            ServiceError::invalid("/to", detail)
         })
     }
 

@@ -74,7 +74,7 @@ pub struct ImportView {
 }
 
 fn invalid(pointer: &str, detail: impl Into<String>) -> ServiceError {
-    ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail: detail.into() }] }
+    ServiceError::invalid(pointer, detail.into())
 }
 
 fn conflict(reason: impl Into<String>) -> ServiceError {

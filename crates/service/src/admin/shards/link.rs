@@ -10,7 +10,6 @@ use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tenants::shard::{ArrivalStatus, Place, ShardRejection, ShardRequest, ShardStep};
-use escapement_security::Principal;
 
 use super::ShardService;
 use crate::context::caller::{Caller, Consistency};
@@ -20,18 +19,7 @@ use crate::context::shard_messages::{LinkError, LinkRequest};
 
 /// The actor of the steps that a shard takes by itself.
 pub(super) fn shard_caller(shard: &str) -> Caller {
-    let principal = Principal {
-        subject: format!("shard {shard}"),
-        tenant: CLUSTER_TENANT.into(),
-        roles: Vec::new(),
-        limits: None,
-    };
-    Caller {
-        principal,
-        correlation_id: Arc::default(),
-        idempotency: None,
-        consistency: Consistency::Linearizable,
-    }
+    Caller::internal(format!("shard {shard}"), CLUSTER_TENANT, Arc::default(), Consistency::Linearizable)
 }
 
 impl<'a> ShardService<'a> {

@@ -11,7 +11,6 @@ use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::alert::AlertFinding;
-use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 use super::evaluation::{BacktestFinding, PAGE, about};
@@ -30,10 +29,6 @@ const POINTS_MAX: u64 = 2_000;
 pub(super) const FINDINGS_MAX: usize = 1_000;
 const HOUR: Span = Span::hours(1);
 const DAY: Span = Span::hours(24);
-
-pub(super) fn refused(pointer: &str, detail: String) -> ServiceError {
-    ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail }] }
-}
 
 fn instants(from: Timestamp, step: Span) -> impl Iterator<Item = Timestamp> {
     std::iter::successors(Some(from), move |at| Some(at.plus(step)))
@@ -54,7 +49,7 @@ impl<'a> AlertService<'a> {
         match rule {
             AlertRule::Metric(rule) => self.try_metric_rule(caller, rule, range).await,
             AlertRule::Result(rule) => self.try_result_rule(caller, rule, range).await,
-            AlertRule::Host(_) => Err(refused(
+            AlertRule::Host(_) => Err(ServiceError::invalid(
                 "/figure",
                 format!("`{}` cannot be backtested: its history is not recorded", rule.figure()),
             )),
@@ -70,7 +65,7 @@ impl<'a> AlertService<'a> {
         if !rule.figure.is_on_record() {
             let metric = rule.figure.word();
             let detail = format!("`{metric}` cannot be backtested: its history is not recorded");
-            return Err(refused("/figure", detail));
+            return Err(ServiceError::invalid("/figure", detail));
         }
         caller.may(Permission::Read)?;
         self.await_history(caller.consistency).await?;
@@ -161,7 +156,7 @@ impl<'a> AlertService<'a> {
             self.deps.read_models.collect(tenant, (begin, end), &mut collector).await?;
             if collector.overflowed {
                 let detail = format!("more than {ROLLUP_TASKS_MAX} tasks ran on one day: select fewer tasks");
-                return Err(refused("/tasks", detail));
+                return Err(ServiceError::invalid("/tasks", detail));
             }
             for (task, rollup) in std::mem::take(&mut collector.tasks) {
                 let known = || earlier.get(&task).into_iter().flatten().copied().collect();

@@ -12,7 +12,7 @@ use escapement_domain::monitoring::alert::AlertFinding;
 use escapement_domain::monitoring::rules::alerts::StoredAlert;
 use escapement_security::Permission;
 
-use super::backtest::{FINDINGS_MAX, refused};
+use super::backtest::FINDINGS_MAX;
 use super::evaluation::{BacktestFinding, PAGE};
 use super::result_rule::{BASELINE_RESULTS, Baseline, Sample};
 use super::{AlertRule, AlertService, ResultRule};
@@ -245,7 +245,7 @@ impl<'a> AlertService<'a> {
                 if samples.len().max(examined) > EXECUTIONS_MAX {
                     let detail =
                         format!("the range has more than {EXECUTIONS_MAX} executions: test a shorter one");
-                    return Err(refused("?from", detail));
+                    return Err(ServiceError::invalid("?from", detail));
                 }
             }
 

@@ -171,9 +171,7 @@ impl<'a> NotificationService<'a> {
                 "`{HIDDEN}` keeps a stored credential only while the rest of the channel's address is unchanged, \
                  and no similar escalation step could be meant: enter it again"
             );
-            return Err(ServiceError::Invalid {
-                faults: vec![ValidationError { pointer: "/channel".into(), detail }],
-            });
+            return Err(ServiceError::invalid("/channel", detail));
         }
         let rule = json(&input.rule)?;
         let channel = json(&input.ways)?;

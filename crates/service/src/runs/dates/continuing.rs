@@ -9,7 +9,7 @@ use escapement_domain::monitoring::ledger::{Day, Entry};
 use escapement_domain::starts::StartSource;
 use escapement_domain::tasks::state::Task;
 
-use super::{DateService, invalid, reads_result};
+use super::{DateService, reads_result};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 
@@ -37,7 +37,7 @@ impl<'a> DateService<'a> {
     }
 
     fn check_continuation(self, caller: &Caller, task: TaskId, at: Timestamp) -> Result<(), ServiceError> {
-        let refused = |detail: String| Err(invalid("/release", detail));
+        let refused = |detail: String| Err(ServiceError::invalid("/release", detail));
         let dependents: Vec<Task> = self.deps.machine.read(|replica| {
             let tenant = replica.tenant_number(caller.tenant());
             tenant.into_iter().flat_map(|tenant| replica.date_dependents(tenant, task)).cloned().collect()

@@ -12,7 +12,6 @@ use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::workflows::{Axis, Plan};
-use escapement_formats::json::ValidationError;
 
 pub use self::passing::pass_waits_while_leading;
 pub use self::recalling::recall_while_leading;
@@ -24,10 +23,6 @@ use crate::context::read_models::ExecutionRow;
 feature_service! {
     /// Joins and waits by date.
     DateService, date_service
-}
-
-fn invalid(pointer: &str, detail: String) -> ServiceError {
-    ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail }] }
 }
 
 /// Whether a join or a wait of the task `own` reads the result of a task.

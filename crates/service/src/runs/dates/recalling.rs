@@ -16,7 +16,6 @@ use escapement_domain::executions::state::Status;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_security::Principal;
 
 use super::DateService;
 use crate::Service;
@@ -61,10 +60,7 @@ impl<'a> DateService<'a> {
     /// The caller of the leader's requests about a task's history; `None` if the tenant is gone.
     pub(super) fn history_caller(self, tenant: TenantId, task: TaskId) -> Option<Caller> {
         let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned())?;
-        let principal =
-            Principal { subject: SUBJECT.into(), tenant: name.to_string(), roles: Vec::new(), limits: None };
-        let correlation_id = task.to_string().into();
-        Some(Caller { principal, correlation_id, idempotency: None, consistency: Consistency::Local })
+        Some(Caller::internal(SUBJECT.into(), &name, task.to_string().into(), Consistency::Local))
     }
 
     async fn recall(self, tenant: TenantId, task: TaskId) -> Result<(), ServiceError> {

@@ -16,7 +16,7 @@ use escapement_domain::starts::counting::RunRole;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tasks::state::{Phase, Task};
 
-use super::{DateService, invalid, reads_result};
+use super::{DateService, reads_result};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::runs::executions::retry_dates::refuse_foreign_secret;
@@ -85,7 +85,7 @@ impl<'a> DateService<'a> {
         for entry in entries {
             let task = self.find_task(caller.tenant(), entry.task).filter(|task| caller.reaches(task));
             let task = task.ok_or_else(|| {
-                invalid("/downstream", "a task that you cannot see would run again too".into())
+                ServiceError::invalid("/downstream", "a task that you cannot see would run again too".into())
             })?;
             let name = caller.name_in(&task.definition.open_definition()?).to_owned();
             if listed.len() >= own_count {
@@ -97,7 +97,7 @@ impl<'a> DateService<'a> {
             } else if task.phase() == Phase::Paused
                 && !self.deps.machine.read(|replica| replica.is_held(&task))
             {
-                return Err(invalid(
+                return Err(ServiceError::invalid(
                     "/date",
                     format!("`{name}` is paused, so its chain would skip it; resume it first"),
                 ));
@@ -136,7 +136,7 @@ impl<'a> DateService<'a> {
         } else {
             return Ok(());
         };
-        Err(invalid("/date", format!("is more than {KEPT_DAYS} days ago, so {lost}")))
+        Err(ServiceError::invalid("/date", format!("is more than {KEPT_DAYS} days ago, so {lost}")))
     }
 
     fn start_of(
@@ -165,7 +165,7 @@ impl<'a> DateService<'a> {
                 caller.name_in(&definition),
                 work.at
             );
-            return Err(invalid("/date", detail));
+            return Err(ServiceError::invalid("/date", detail));
         }
         if has_own_start && let Some(latest) = self.latest_run(caller, task, &definition, &work)? {
             refuse_foreign_secret(caller, &latest)?;
@@ -178,7 +178,7 @@ impl<'a> DateService<'a> {
 
         if !self.deps.machine.supports(Capability::RunRoles) {
             if start.hosts.is_some() {
-                return Err(invalid(
+                return Err(ServiceError::invalid(
                     "/date",
                     "its run was narrowed to some hosts, which a rerun keeps only from format 26 on".into(),
                 ));

@@ -13,7 +13,7 @@ use escapement_domain::tasks::parameter_kinds::keeping_execution;
 use escapement_domain::tasks::parameters::by_name;
 use escapement_domain::tasks::state::Task;
 
-use super::{DateService, invalid};
+use super::DateService;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::read_models::{ExecutionQuery, ExecutionRow};
@@ -87,11 +87,11 @@ impl DateService<'_> {
                 "the run of `{name}` for this date is no longer kept, so its values and hosts are unknown; give them to \
                  `task run --date {date} --again`"
             );
-            return Err(invalid("/date", detail));
+            return Err(ServiceError::invalid("/date", detail));
         }
         match rows.iter().find(|row| known.is_none() && matches!(row.occurrence, Occurrence::Backfill { .. }))
         {
-            Some(extra) => Err(invalid(
+            Some(extra) => Err(ServiceError::invalid(
                 "/date",
                 format!(
                     "`{name}` has had only an extra run for this date; `task run --date {date}` does the regular work, and with \
@@ -112,7 +112,7 @@ impl DateService<'_> {
         run: &ExecutionRow,
     ) -> Result<Values, ServiceError> {
         if run.lacks_parameters() {
-            return Err(invalid(
+            return Err(ServiceError::invalid(
                 "/date",
                 format!("this node has lost the values of execution {}; try another node", run.id),
             ));
@@ -132,7 +132,7 @@ impl DateService<'_> {
                 "`{}` ran for this date with the parameter `{lost}`, which it no longer has; use `task run --date` with `--again`",
                 caller.name_in(current)
             );
-            return Err(invalid("/date", detail));
+            return Err(ServiceError::invalid("/date", detail));
         }
         Ok(values)
     }

@@ -15,7 +15,6 @@ use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::messages::response::{Accepted, Rejection};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::grant::GROUP_SUBJECT;
-use escapement_formats::json::ValidationError;
 use escapement_security::{Permission, Role};
 
 use super::ExecutionService;
@@ -79,9 +78,7 @@ impl<'a> ExecutionService<'a> {
                 _ => Some("only a retry accepts fields"),
             };
             if let Some(detail) = misuse {
-                return Err(ServiceError::Invalid {
-                    faults: vec![ValidationError { pointer: String::new(), detail: detail.into() }],
-                });
+                return Err(ServiceError::invalid("", detail.into()));
             }
         }
         let mut operation = self.counted_operation(caller, action, filter, counted_at).await?;
@@ -123,9 +120,7 @@ impl<'a> ExecutionService<'a> {
         caller.may_on_some_tasks(Permission::Read)?;
         if let Some(status) = filter.statuses.iter().find(|status| !action.statuses().contains(status)) {
             let detail = format!("cannot {} all executions that are `{}`", action.name(), status.name());
-            return Err(ServiceError::Invalid {
-                faults: vec![ValidationError { pointer: "/status".into(), detail }],
-            });
+            return Err(ServiceError::invalid("/status", detail));
         }
         self.await_history(Consistency::Linearizable).await?;
 

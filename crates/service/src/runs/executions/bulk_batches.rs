@@ -17,7 +17,7 @@ use escapement_domain::executions::bulk_operation::{
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::security::KeyLimits;
-use escapement_security::{Keys, Permission, Principal};
+use escapement_security::{Permission, Principal};
 
 use super::ExecutionService;
 use super::corrections::RetryCorrection;
@@ -174,12 +174,8 @@ impl<'a> ExecutionService<'a> {
     async fn advance_operation(self, tenant: &str, mut operation: BulkOperation) -> Result<(), ServiceError> {
         let as_of = self.await_history(Consistency::Linearizable).await?;
         let subject = operation.requested_by.to_string();
-        let mut caller = Caller {
-            principal: Principal { subject, tenant: tenant.into(), roles: Vec::new(), limits: None },
-            correlation_id: operation.correlation_id.clone(),
-            idempotency: None,
-            consistency: Consistency::Local,
-        };
+        let mut caller =
+            Caller::internal(subject, tenant, operation.correlation_id.clone(), Consistency::Local);
         if let Err(reason) = self.add_current_rights(&mut caller.principal, &operation) {
             let request = BulkRequest::Stop(operation.id, reason.into());
             return self.execute(&caller, Intent::Shared(request.into())).await.map(drop);
@@ -246,7 +242,7 @@ impl<'a> ExecutionService<'a> {
         }
         self.check_not_revoked(principal, None).map_err(|_| "its requester was disabled")?;
 
-        let custom = Option::as_ref(&self.token_keys.get()).map(Keys::current_roles).unwrap_or_default();
+        let custom = self.custom_roles();
         principal.roles.extend(operation.roles.iter().filter_map(|name| custom.named(name).ok()));
         self.add_grants(principal, &operation.groups, || custom.clone());
         principal

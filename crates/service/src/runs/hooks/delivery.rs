@@ -21,8 +21,7 @@ use escapement_domain::starts::hook::{
 use escapement_domain::starts::rules::hooks::StoredHook;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tasks::state::Phase;
-use escapement_formats::json::{JsonError, ValidationError};
-use escapement_security::Principal;
+use escapement_formats::json::JsonError;
 use escapement_security::webhook::{WebhookError, WebhookRequest};
 
 use super::HookService;
@@ -78,7 +77,7 @@ pub enum DeliveryError {
 
 impl DeliveryError {
     pub(super) fn invalid(detail: String) -> Self {
-        ServiceError::Invalid { faults: vec![ValidationError { pointer: String::new(), detail }] }.into()
+        ServiceError::invalid("", detail).into()
     }
 
     /// The reason for the node's log. Validation errors never quote the body; a parser's error can.
@@ -250,9 +249,7 @@ impl<'a> HookService<'a> {
             payload: Sealed::in_clear(payload.as_bytes().to_vec()),
         };
         let subject = format!("hook:{}", target.name);
-        let principal =
-            Principal { subject, tenant: target.tenant_name.to_string(), roles: Vec::new(), limits: None };
-        let caller = Caller { principal, correlation_id, idempotency: None, consistency: Consistency::Local };
+        let caller = Caller::internal(subject, &target.tenant_name, correlation_id, Consistency::Local);
         let committed = self.execute(&caller, Intent::Shared(Request::Hook(deliver, Since))).await;
         let event = match committed.map(|committed| committed.accepted) {
             Ok(accepted) => self.workflow_service().describe_publication(&caller, accepted)?,

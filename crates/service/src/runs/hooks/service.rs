@@ -11,7 +11,6 @@ use escapement_domain::messages::response::Rejection;
 use escapement_domain::starts::hook::{Hook, HookCredentials, HookRejection, HookRequest, Verification};
 use escapement_domain::starts::rules::hooks::StoredHook;
 use escapement_domain::tenants::security::EncryptedKind;
-use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 use escapement_security::webhook::check_secret;
 use serde::{Deserialize, Serialize};
@@ -55,7 +54,7 @@ pub(super) fn no_such_hook() -> ServiceError {
 }
 
 fn invalid(pointer: &str, detail: impl Into<String>) -> ServiceError {
-    ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail: detail.into() }] }
+    ServiceError::invalid(pointer, detail.into())
 }
 
 impl<'a> HookService<'a> {

@@ -392,9 +392,7 @@ impl<'a> WorkflowService<'a> {
     ) -> Result<RecordedDecision, ServiceError> {
         if !is_granted && input.parameters.is_some() {
             let detail = "a rejection has no values; leave them out".into();
-            return Err(ServiceError::Invalid {
-                faults: vec![ValidationError { pointer: "/parameters".into(), detail }],
-            });
+            return Err(ServiceError::invalid("/parameters", detail));
         }
         let (row, is_repeated) = match self.propose_decision(caller, id, is_granted, &input).await {
             Ok(index) => (self.task_service().recorded_execution(caller, index, id).await?, false),

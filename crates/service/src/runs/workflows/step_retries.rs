@@ -18,7 +18,7 @@ use escapement_domain::starts::{REASON_BYTES_MAX, StartSource};
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::workflows::split::{SplitState, receipt};
 use escapement_domain::workflows::{KeptStep, Plan, PlannedStep, RecalledWorkflow, RetryFrom, StepEnd};
-use escapement_formats::json::{Field, ValidationError, read, request_body, shown, suggestion};
+use escapement_formats::json::{Field, read, request_body, shown, suggestion};
 use utoipa::ToSchema;
 
 use super::WorkflowService;
@@ -147,9 +147,7 @@ impl<'a> WorkflowService<'a> {
     }
 
     pub(super) async fn step_named(self, run: &ExecutionRow, name: &str) -> Result<RetryFrom, ServiceError> {
-        let invalid = |detail: String| ServiceError::Invalid {
-            faults: vec![ValidationError { pointer: "/from".into(), detail }],
-        };
+        let invalid = |detail: String| ServiceError::invalid("/from", detail);
         if !self.is_workflow(run) {
             return Err(invalid("only a run of a workflow can be retried from a step".into()));
         }

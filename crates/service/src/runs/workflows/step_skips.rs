@@ -11,7 +11,7 @@ use escapement_domain::messages::command::{Reopening, Request};
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::starts::REASON_BYTES_MAX;
 use escapement_domain::workflows::{SkipCause, SkipRefusal, StepEnd, StepSkip};
-use escapement_formats::json::{Field, ValidationError, read, request_body, shown, suggestion};
+use escapement_formats::json::{Field, read, request_body, shown, suggestion};
 use utoipa::ToSchema;
 
 use super::WorkflowService;
@@ -36,7 +36,7 @@ request_body! {
 }
 
 fn invalid_step(detail: String) -> ServiceError {
-    ServiceError::Invalid { faults: vec![ValidationError { pointer: "/step".into(), detail }] }
+    ServiceError::invalid("/step", detail)
 }
 
 /// The end of a step that a retry recalls with this status.

@@ -13,7 +13,6 @@ use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::ledger::{Counts, Day, Entry, Reader, TaskDays, Verdict};
-use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 pub use self::health::Health;
@@ -86,10 +85,6 @@ impl LedgerView {
     }
 }
 
-fn invalid(pointer: &str, detail: String) -> ServiceError {
-    ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail }] }
-}
-
 impl<'a> LedgerService<'a> {
     /// The occurrences of the tasks that the caller may read.
     ///
@@ -99,7 +94,7 @@ impl<'a> LedgerService<'a> {
     pub async fn ledger(self, caller: &Caller, query: &LedgerQuery) -> Result<LedgerView, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         if !(0..DAYS_MAX).contains(&(query.days.end().0 - query.days.start().0)) {
-            return Err(invalid(
+            return Err(ServiceError::invalid(
                 "/to",
                 format!("must not be before `from`, and the range can have up to {DAYS_MAX} days"),
             ));
@@ -121,7 +116,7 @@ impl<'a> LedgerService<'a> {
                 }
             })?;
             if listed > ENTRIES_MAX {
-                return Err(invalid(
+                return Err(ServiceError::invalid(
                     "/from",
                     format!("more than {ENTRIES_MAX} occurrences match: choose fewer days or tasks"),
                 ));
@@ -179,7 +174,7 @@ impl<'a> LedgerService<'a> {
         if tasks.len() > TASKS_MAX {
             let detail =
                 format!("the tenant has more than {TASKS_MAX} scheduled tasks: choose one by its id");
-            return Err(invalid("/task", detail));
+            return Err(ServiceError::invalid("/task", detail));
         }
 
         tasks.retain(|task| self.reaches_task(caller, *task));

@@ -12,8 +12,8 @@ use escapement_domain::monitoring::ledger::{Entry, REASON_BYTES_MAX, Resolution,
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::LastExecution;
 
+use super::LedgerService;
 use super::closures::until_unclaimed;
-use super::{LedgerService, invalid};
 use crate::context::caller::{Caller, Consistency};
 use crate::context::error::ServiceError;
 
@@ -39,7 +39,7 @@ impl<'a> LedgerService<'a> {
         }
         let reason = reason.trim();
         if reason.is_empty() || reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
-            return Err(invalid(
+            return Err(ServiceError::invalid(
                 "/reason",
                 format!("is required, and can have one line of up to {REASON_BYTES_MAX} bytes"),
             ));
@@ -59,7 +59,7 @@ impl<'a> LedgerService<'a> {
                     "the occurrence is {}; only a failed or missing one can be resolved",
                     other.name()
                 );
-                Err(invalid("/scheduled_at", detail))
+                Err(ServiceError::invalid("/scheduled_at", detail))
             }
         }
     }
@@ -112,7 +112,10 @@ impl<'a> LedgerService<'a> {
             replica.work_under_way(task).into_iter().find(|(other, _)| *other == at)
         };
         if let Some((_, closure)) = self.deps.machine.read(is_waiting) {
-            return Err(invalid("/scheduled_at", format!("{closure}; wait for that, or cancel it")));
+            return Err(ServiceError::invalid(
+                "/scheduled_at",
+                format!("{closure}; wait for that, or cancel it"),
+            ));
         }
 
         let reason = reason.into();
@@ -125,8 +128,12 @@ impl<'a> LedgerService<'a> {
     }
 
     fn occurrence(self, caller: &Caller, task: TaskId, at: Timestamp) -> Result<Entry, ServiceError> {
-        let unlisted =
-            || invalid("/scheduled_at", format!("the ledger lists no occurrence of this task at {at}"));
+        let unlisted = || {
+            ServiceError::invalid(
+                "/scheduled_at",
+                format!("the ledger lists no occurrence of this task at {at}"),
+            )
+        };
         self.read(caller.tenant(), |reader| reader.entry(task, at))?.flatten().ok_or_else(unlisted)
     }
 }

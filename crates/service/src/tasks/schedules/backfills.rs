@@ -15,7 +15,7 @@ use escapement_domain::starts::{BackfillValues, StartRequest, StartSource};
 use escapement_domain::tasks::parameters::by_name;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::state::Task;
-use escapement_formats::json::{Node, ValidationError};
+use escapement_formats::json::Node;
 use escapement_security::Permission;
 use escapement_task_files::tasks::given_values;
 
@@ -72,10 +72,6 @@ struct BackfillPlan {
     left_out: Vec<LeftOut>,
 }
 
-fn invalid(pointer: &str, detail: String) -> ServiceError {
-    ServiceError::Invalid { faults: vec![ValidationError { pointer: pointer.into(), detail }] }
-}
-
 /// The first and the last time of a range. Today's date ends now.
 fn span_of(
     range: BackfillRange,
@@ -86,7 +82,7 @@ fn span_of(
         RangeEnd::Instant(at) => Ok((at, at)),
         RangeEnd::Date(date) => match timetable.span_of(date) {
             (first, last) if first <= now => Ok((first, last.min(now))),
-            _ => Err(invalid(
+            _ => Err(ServiceError::invalid(
                 pointer,
                 format!("the task's business date {date} has not begun: future occurrences run on schedule"),
             )),
@@ -94,7 +90,11 @@ fn span_of(
     };
     let from = span("/from", range.from)?.0;
     let to = span("/to", range.to)?.1;
-    if from > to { Err(invalid("/from", "must not be later than `to`".into())) } else { Ok((from, to)) }
+    if from > to {
+        Err(ServiceError::invalid("/from", "must not be later than `to`".into()))
+    } else {
+        Ok((from, to))
+    }
 }
 
 impl<'a> ScheduleService<'a> {
@@ -162,7 +162,7 @@ impl<'a> ScheduleService<'a> {
             let values = BackfillValues { given, ..BackfillValues::default() };
             StartRequest::Backfill { task, instants: vec![from, to], concurrency, values }.into()
         } else if instants.is_empty() {
-            return Err(invalid(
+            return Err(ServiceError::invalid(
                 "/from",
                 "all occurrences of the range are done, resolved or under way".into(),
             ));
@@ -189,7 +189,9 @@ impl<'a> ScheduleService<'a> {
         let timetable =
             Timetable::of(task, self.deps.machine.read(|replica| replica.calendars().named_by(task)))?;
         let (from, to) = span_of(range, &timetable, now)?;
-        let all = timetable.backfill(from, to, now).map_err(|(pointer, detail)| invalid(pointer, detail))?;
+        let all = timetable
+            .backfill(from, to, now)
+            .map_err(|(pointer, detail)| ServiceError::invalid(pointer, detail))?;
 
         let is_overridden = |regular: &Values| {
             let mut given = regular.clone();
@@ -212,7 +214,7 @@ impl<'a> ScheduleService<'a> {
                 && plan.values.kind == RunKind::Regular
                 && let Some(detail) = self.ledger_service().other_values(task, closure.as_ref())?
             {
-                return Err(invalid("/again", detail));
+                return Err(ServiceError::invalid("/again", detail));
             }
             let is_wanted = range.again || plan.values.kind == RunKind::Extra;
             match closure {

@@ -16,7 +16,6 @@ use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::rules::calendars::StoredCalendar;
 use escapement_domain::tasks::scheduling_rules::Timing;
 use escapement_domain::tasks::state::Task;
-use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 use super::ScheduleService;
@@ -78,9 +77,7 @@ impl<'a> ScheduleService<'a> {
             let detail = format!(
                 "tasks take their business days from this calendar, and the new version {obstacle}; use a separate one"
             );
-            return Err(ServiceError::Invalid {
-                faults: vec![ValidationError { pointer: String::new(), detail }],
-            });
+            return Err(ServiceError::invalid("", detail));
         }
         if let Some(before) = &before {
             self.skip_new_times(caller, before, &calendar).await?;

@@ -26,7 +26,6 @@ use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::record::Record;
 use escapement_domain::tasks::state::Stream;
 use escapement_domain::tenants::shard::original_of;
-use escapement_formats::json::ValidationError;
 use parking_lot::Mutex;
 
 pub(super) use self::from_state::calendars_unchanged_since;
@@ -316,9 +315,7 @@ fn refused(error: ReconciliationError) -> ServiceError {
     match error {
         ReconciliationError::TooMany { .. } | ReconciliationError::LetGo { .. } => {
             let pointer = if matches!(error, ReconciliationError::LetGo { .. }) { "?from" } else { "?to" };
-            ServiceError::Invalid {
-                faults: vec![ValidationError { pointer: pointer.into(), detail: error.to_string() }],
-            }
+            ServiceError::invalid(pointer, error.to_string())
         }
         ReconciliationError::Sealed { .. } => ServiceError::internal(error.to_string()),
     }

@@ -14,7 +14,6 @@ use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::PauseTerms;
-use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 
 use super::AgentService;
@@ -214,9 +213,7 @@ impl<'a> AgentService<'a> {
 fn not_a_node(name: &str, advice: &str) -> Result<Arc<str>, ServiceError> {
     if is_node_host(name) {
         let detail = format!("{name} is a node, not an agent: {advice}");
-        return Err(ServiceError::Invalid {
-            faults: vec![ValidationError { pointer: String::new(), detail }],
-        });
+        return Err(ServiceError::invalid("", detail));
     }
     Ok(name.into())
 }

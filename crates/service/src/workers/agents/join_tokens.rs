@@ -7,7 +7,6 @@ use escapement_boxed::boxed;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::hosts::{AgentRequest, JoinToken};
 use escapement_domain::messages::command::Request;
-use escapement_formats::json::ValidationError;
 use escapement_security::Permission;
 use escapement_security::agent_credentials::JoinTokenText;
 
@@ -22,9 +21,7 @@ pub(super) fn may_assign_labels(caller: &Caller) -> Result<(), ServiceError> {
     caller.may(Permission::ManageAgents)?;
     if caller.principal.limits.is_some() {
         let detail = "a limited API key cannot create join tokens or label agents".into();
-        return Err(ServiceError::Invalid {
-            faults: vec![ValidationError { pointer: String::new(), detail }],
-        });
+        return Err(ServiceError::invalid("", detail));
     }
     Ok(())
 }

@@ -12,7 +12,6 @@ use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::hosts::{AgentId, agent_id, node_host};
 use escapement_domain::tasks::scheduling_rules::Requirement;
-use escapement_formats::json::ValidationError;
 
 use super::AgentService;
 use crate::context::caller::Caller;
@@ -54,9 +53,7 @@ impl<'a> AgentService<'a> {
             let detail = format!(
                 "a sample can have {PROGRAMS_MAX} programs and {ADDRESSES_MAX} addresses, of {TEXT_BYTES_MAX} bytes each"
             );
-            return Err(ServiceError::Invalid {
-                faults: vec![ValidationError { pointer: String::new(), detail }],
-            });
+            return Err(ServiceError::invalid("", detail));
         }
         Ok(self.deps.cluster.record_sample(host, sample))
     }

@@ -94,9 +94,7 @@ impl<'a> LimitService<'a> {
             let detail = format!(
                 "the pools `{twin}` and `{name}` would share the variable `{variable}`; choose another name"
             );
-            return Err(ServiceError::Invalid {
-                faults: vec![ValidationError { pointer: "/members".into(), detail }],
-            });
+            return Err(ServiceError::invalid("/members", detail));
         }
         self.restore_pool(caller, name, definition).await
     }

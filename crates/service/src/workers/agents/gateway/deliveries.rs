@@ -16,7 +16,7 @@ use escapement_domain::messages::command::AttemptOutcome;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_executor::{AttemptFiles, FileContent, end_of, literal_credentials, secret_values};
-use escapement_formats::json::{ValidationError, shown};
+use escapement_formats::json::shown;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::ServiceError;
@@ -44,7 +44,7 @@ pub(crate) struct Delivered {
 }
 
 fn invalid(detail: String) -> ServiceError {
-    ServiceError::Invalid { faults: vec![ValidationError { pointer: String::new(), detail }] }
+    ServiceError::invalid("", detail)
 }
 
 impl Delivery {

@@ -13,7 +13,6 @@ use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::ClusterState;
 use escapement_executor::InputArtifact;
 use escapement_formats::json::{self, Node, ValidationError};
-use escapement_security::Principal;
 use escapement_security::agent_credentials::{AgentKey, JoinTokenText};
 
 use super::batches::BatchPart;
@@ -122,9 +121,7 @@ impl<'a> AgentService<'a> {
             return Err(no_such_token());
         }
         let subject = format!("agent:{name}");
-        let principal = Principal { subject, tenant: token.tenant.clone(), roles: Vec::new(), limits: None };
-        let caller =
-            Caller { principal, correlation_id, idempotency: None, consistency: Consistency::default() };
+        let caller = Caller::internal(subject, &token.tenant, correlation_id, Consistency::default());
         let programs = Programs::Listed(Vec::new());
         let offers = WorkerCapabilities { http: false, builtin: false, programs, images: Vec::new() };
         let report = AgentReport { slots: 0, offers, facts: Labels::new() };
