@@ -288,7 +288,7 @@ fn only_the_scope_reads_task_names_for_a_response() {
         .filter(|(_, text)| text.contains(".unscoped") || text.contains("::unscoped"))
         .map(|(name, _)| name)
         .collect();
-    assert_no_violations(&violations, "reads a name without a caller: use `access/scope.rs`");
+    assert_no_violations(&violations, "reads a name without a caller: use `context/scope.rs`");
 }
 
 /// A second scanner would disagree with the first about what a reference is.
