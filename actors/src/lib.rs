@@ -8,7 +8,7 @@
 //!
 //! | module | runs on | purpose |
 //! | --- | --- | --- |
-//! | `machine` | every node | holds the applied state, and publishes the records of each entry to subscribers |
+//! | `local_replica` | every node | holds the applied state, and publishes the records of each entry to subscribers |
 //! | `task` | the leader | one actor per task with commands in progress; rebuilt on demand and dropped when idle |
 //! | `wheel` | the leader | proposes due fires, retries and breaker probes in batches. It rate-limits catch-up after an outage (`rate_limit`), and replans all tasks when time zone data changes (`replanning`) |
 //! | `worker` | the leader | tracks the lease of each node's dispatcher, and one lease per attempt for external workers |
@@ -16,27 +16,19 @@
 //! | `disk_space` | every node | checks free disk space. A leader without enough rejects new work and fires nothing |
 //! | `dispatcher`, `attempt` | every node | start the attempts granted to this incarnation of the node, and report their results |
 //! | `agent` | every host | the loop that exchanges heartbeats for attempts, and starts lent occurrences, between the ports `Cluster`, `Supervisors` and `Ledger` |
-//! | `projection` | every node | passes applied records to the event log, and folds them into executions and statistics in the store; also retention and repair |
-//! | `event_log`, `output` | every node | the files of the event log and of captured output. Neither depends on `projection` |
 //! | `pool` | every node and host | the threads for work that grows with a user's input. Tenants take turns there |
-//! | `persistence` | | the frames, encryption and damage reports that these three share |
-//! | `ports` | | the traits for all I/O: log, leader, clock, entropy, storage, files, artifacts, executors |
+//! | `ports` | | the traits for all I/O: log, leader, clock, entropy, artifacts, executors |
 
 pub mod agent;
 pub mod attempt;
 pub mod concurrency;
 pub mod disk_space;
 pub mod dispatcher;
-pub mod event_log;
 pub mod host_samples;
 pub mod intent;
 pub mod local_replica;
-pub mod output;
-pub mod persistence;
-pub mod pieces;
 pub mod pool;
 pub mod ports;
-pub mod projection;
 pub mod queue_watch;
 mod supervisor;
 pub mod task;

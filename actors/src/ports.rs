@@ -1,8 +1,6 @@
 //! The actors' external dependencies, as traits that a simulation can replace.
 
 mod artifacts;
-mod files;
-mod storage;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,8 +29,6 @@ use crate::intent::{
 pub use artifacts::{
     ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter,
 };
-pub use files::{Cipher, FileJob, Files};
-pub use storage::{Storage, Tree, Write};
 
 /// Wall time for timestamps and monotonic time for durations.
 pub trait Clock: Send + Sync + 'static {
@@ -360,22 +356,6 @@ pub struct Leadership {
     pub leader: Option<NodeId>,
     /// Whether it is this node.
     pub leading: bool,
-}
-
-/// The event logs of the other nodes, from which records are fetched that this node never saw.
-pub trait History: Send + Sync + 'static {
-    /// Fetches blocks of a tenant's records after a sequence from a peer. The result is empty if that peer
-    /// has none; a retry may query another peer.
-    ///
-    /// # Errors
-    /// Any transport error. The caller retries later.
-    fn fetch(&self, tenant: TenantId, after: u64) -> BoxFuture<'static, io::Result<Vec<Bytes>>>;
-    /// Fetches a zero-based chunk of the compaction snapshot of a peer that has pruned the requested records.
-    /// Returns `None` after the last chunk. All chunks come from the same snapshot as the first.
-    ///
-    /// # Errors
-    /// Any transport error, or the snapshot no longer exists. Restart from the first chunk.
-    fn fetch_base(&self, piece: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>>;
 }
 
 /// Stores the output of attempts run on this node.

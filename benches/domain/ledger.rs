@@ -78,7 +78,7 @@ fn year_of_successes() -> Vec<Record> {
     for day in FIRST.0..=LAST.0 {
         let at = Day(day).start();
         let occurrence = Occurrence::Scheduled(at);
-        let execution = ExecutionId::of(TASK, occurrence, at);
+        let execution = occurrence.execution_id(TASK, at);
         let scheduled = Event::TaskScheduled {
             slot: 0,
             task: TASK,

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use escapement_actors::event_log::EventLog;
 use escapement_cli::context::master_key::MasterKeyOptions;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
@@ -24,6 +23,7 @@ use escapement_raft::SurvivingDisk;
 use escapement_security::DataKeys;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
 use serde_json::json;
+use escapement_history::event_log::EventLog;
 
 const EXAMPLES: &str = "Examples:
   escapement recover --data /var/lib/escapement/2

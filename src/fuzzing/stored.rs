@@ -10,9 +10,6 @@ mod world;
 use std::io::Write as _;
 use std::sync::Arc;
 
-use escapement_actors::event_log::{EventLog, pack, unpack};
-use escapement_actors::output::{CapturedOutput, LineStream, OutputLine};
-use escapement_actors::ports::Files;
 use escapement_audit::backup::{Backup, Manifest};
 use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use escapement_domain::base::timestamp::Timestamp;
@@ -21,6 +18,9 @@ use escapement_domain::messages::command::Command;
 use escapement_domain::messages::record::{Hash, Record, digest_of, link_encoded, version_of};
 use escapement_domain::state::ClusterState;
 use escapement_store::{MemoryFiles, MemoryStorage};
+use escapement_history::event_log::{EventLog, pack, unpack};
+use escapement_history::output::{CapturedOutput, LineStream, OutputLine};
+use escapement_history::ports::Files;
 
 use self::world::World;
 

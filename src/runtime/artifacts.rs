@@ -11,7 +11,6 @@ use std::time::Duration;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{ArtifactKey, Clock as _};
-use escapement_actors::projection::Projections;
 use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::tasks::parameter_kinds::Upload;
@@ -25,6 +24,7 @@ use escapement_service::runs::executions::artifact_retention::ArtifactRetention;
 use escapement_service::tasks::uploads::UNUSED_UPLOAD_RETENTION;
 use escapement_store::{ArtifactStoreOptions, DiskArtifacts};
 use escapement_telemetry::Metrics;
+use escapement_history::projection::Projections;
 
 use super::disk::DataDisk;
 use super::environment::NodeDisk;

@@ -10,9 +10,7 @@ use std::time::Duration;
 use actix_web::web;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::local_replica::LocalReplica;
-use escapement_actors::persistence::Failure;
 use escapement_actors::ports::Clock;
-use escapement_actors::projection::{Projections, Pruned, PrunedEvents};
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
@@ -21,6 +19,8 @@ use escapement_domain::tenants::shard::original_of;
 use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
 use escapement_service::Service;
+use escapement_history::persistence::Failure;
+use escapement_history::projection::{Projections, Pruned, PrunedEvents};
 
 use super::disk::history_size;
 use super::history_limit::HistoryLimit;

@@ -13,7 +13,6 @@ use std::time::Duration;
 use escapement_actors::concurrency;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock as _;
-use escapement_actors::projection::Projections;
 use escapement_agent::allocator;
 use escapement_agent::service_manager::{notify_ready, notify_restarting, notify_stopping};
 use escapement_domain::base::collecting::CollectTree as _;
@@ -39,6 +38,7 @@ use escapement_telemetry::{Metrics, Spans, Tracing, start_logging, trace_executi
 use futures::FutureExt as _;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
+use escapement_history::projection::Projections;
 
 use super::address_update::announce_address;
 use super::artifacts::{ArtifactUpkeep, file_retention, keep_second_copies, open_disk};

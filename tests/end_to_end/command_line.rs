@@ -57,7 +57,7 @@ fn schedules_are_previewed_without_a_node() {
     }
     let wrong = escapement(&["schedule", "preview", "--cron", "0 0 30 2 *"]);
     assert!([1, 2].contains(&wrong.code) && wrong.out.is_empty(), "{wrong:?}");
-    let vectors = concat!(env!("CARGO_MANIFEST_DIR"), "/actors/domain/tests/vectors/cron.jsonl");
+    let vectors = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/schedule/tests/vectors/cron.jsonl");
     let checked = escapement(&["schedule", "check", vectors]).expect(0);
     assert!(checked.out.trim_end().ends_with("passed, 0 failed"), "{}", checked.out);
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use escapement_actors::event_log::merged;
 use escapement_audit::{Archive, ReplayOptions, ReplayUntil, replay};
 use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
 use escapement_domain::base::timestamp::Timestamp;
@@ -23,6 +22,7 @@ use escapement_simulation::evidence::{
 };
 use escapement_simulation::invariants;
 use escapement_simulation::profile::{Profile, Settings};
+use escapement_history::event_log::merged;
 
 use crate::harness::notice::notice;
 use crate::harness::program::escapement;

@@ -30,7 +30,7 @@ from released import API, CLUSTER, HERE, PEER, status_of, write_fake_keys
 
 Json = Any
 
-CODEC = (HERE.parents[1] / "actors/domain/src/encoding/codec.rs").read_text()
+CODEC = (HERE.parents[1] / "crates/base/src/codec.rs").read_text()
 FORMATS = {name: int(value) for name, value in re.findall(r"pub const (\w+): u8 = (\d+);", CODEC)}
 NODES = {str(number): port for number, port in enumerate(API, 1)}
 AGENTS = ("web-1", "web-2")

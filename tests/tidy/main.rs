@@ -316,7 +316,7 @@ fn only_one_module_looks_for_braces() {
         // The fuzz targets have a simple scanner of their own, to compare with.
         if name.contains("tests")
             || name.starts_with("src/fuzzing")
-            || name == "actors/domain/src/base/braces.rs"
+            || name == "crates/base/src/braces.rs"
         {
             continue;
         }

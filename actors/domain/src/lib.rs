@@ -29,20 +29,19 @@
 //! | `monitoring` | the ledger, deadlines, monitors, alerts, incidents and notifications |
 //! | `tenants` | secrets, API keys, quotas, legal holds, moves between shards, and deletion |
 
-pub mod base;
 pub mod dependencies;
 pub mod encoding;
 pub mod executions;
-pub mod expression;
 pub mod hosts;
 pub mod messages;
 pub mod monitoring;
 mod old_rules;
 pub mod placement;
-pub mod schedule;
 pub mod starts;
 pub mod state;
 pub mod tasks;
 pub mod tenants;
 pub mod timers;
 pub mod workflows;
+
+pub use {escapement_base as base, escapement_expression as expression, escapement_schedule as schedule};

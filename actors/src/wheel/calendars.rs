@@ -11,8 +11,9 @@ use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
-use escapement_domain::starts::{CalendarState, StartEvent, StartRequest};
 use escapement_domain::state::ClusterState;
+use escapement_domain::schedule::CalendarState;
+use escapement_domain::starts::{StartEvent, StartRequest};
 
 /// The delay after a proposal that was not recorded, and while the tenant is moving.
 const RETRY_DELAY: Span = Span(500);

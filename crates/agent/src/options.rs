@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use escapement_actors::agent::USERS_FACT;
-use escapement_actors::output::OUTPUT_BYTES_MAX;
 use escapement_client::connection::{ConnectionOptions, parse_address};
 use escapement_client::failure::Failure;
 use escapement_domain::base::limits::{LABEL_BYTES_MAX, SLOTS_MAX};
@@ -18,6 +17,7 @@ use escapement_executor::{
 use escapement_formats::text;
 use reqwest::Url;
 use serde::Deserialize;
+use escapement_history::output::OUTPUT_BYTES_MAX;
 
 use super::kubernetes::KubernetesSettings;
 use super::settings::HostSettings;

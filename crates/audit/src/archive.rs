@@ -11,10 +11,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
-use escapement_actors::event_log::{EventLog, StoredBase};
-use escapement_actors::persistence::{Failure, HashChainError};
-use escapement_actors::ports::{Files, Storage};
-use escapement_actors::projection::checkpoints;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::messages::event::Event;
@@ -25,6 +21,10 @@ use escapement_security::DataKeys;
 use escapement_store::{
     ArchiveLocation, DiskFiles, OpenError, SledStorage, StorageOptions, keys_from_recorded_master_key,
 };
+use escapement_history::event_log::{EventLog, StoredBase};
+use escapement_history::persistence::{Failure, HashChainError};
+use escapement_history::ports::{Files, Storage};
+use escapement_history::projection::checkpoints;
 
 use super::fires::ReconciliationError;
 use super::interruption;

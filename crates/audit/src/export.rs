@@ -2,9 +2,9 @@
 
 use std::io::Write;
 
-use escapement_actors::event_log::merged_from;
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::base::timestamp::Timestamp;
+use escapement_history::event_log::merged_from;
 
 use super::archive::{Archive, AuditError};
 use super::json::{AuditEvent, write_csv_head};

@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use escapement_actors::event_log::{EventLog, merged_from};
-use escapement_actors::persistence::HashChainError;
-use escapement_actors::projection::Checkpoint;
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::messages::record::ChainHead;
+use escapement_history::event_log::{EventLog, merged_from};
+use escapement_history::persistence::HashChainError;
+use escapement_history::projection::Checkpoint;
 
 /// The heads of the hash chains, excluding the events of an interrupted write. `reached` is how far the read
 /// models had got.

@@ -2,8 +2,6 @@
 
 use std::io::Write;
 
-use escapement_actors::event_log::merged;
-use escapement_actors::projection::{Until, replay_with};
 use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::base::timestamp::Timestamp;
@@ -14,6 +12,8 @@ use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::{Phase, Task};
 use escapement_domain::tenants::shard::original_of;
 use serde_json::{Value, json};
+use escapement_history::event_log::merged;
+use escapement_history::projection::{Until, replay_with};
 
 use super::archive::{Archive, AuditError};
 use super::definition::{instant, sealed_definition};

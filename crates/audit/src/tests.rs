@@ -7,11 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_actors::event_log::{EventLog, put_block};
 use escapement_actors::local_replica::LocalReplica;
-use escapement_actors::persistence::HashChainErrorKind;
-use escapement_actors::ports::{Files, Storage, Tree, Write};
-use escapement_actors::projection::{Projections, dump};
 use escapement_domain::base::identifier::{CommandId, Incarnation, NodeId, TaskId, TenantId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{
@@ -27,6 +23,10 @@ use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
 use escapement_store::{DiskFiles, MemoryFiles, MemoryStorage, SledStorage, StorageOptions};
 use serde_json::Value;
+use escapement_history::event_log::{EventLog, put_block};
+use escapement_history::persistence::HashChainErrorKind;
+use escapement_history::ports::{Files, Storage, Tree, Write};
+use escapement_history::projection::{Projections, dump};
 
 use super::*;
 

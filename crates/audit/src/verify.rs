@@ -8,13 +8,12 @@
 //! stop in between. The read models' checkpoints distinguish the two cases. They are written after the
 //! events, so a hash chain that reaches its checkpoint has lost nothing that the node had.
 
-use escapement_actors::event_log::arrival_begin;
-use escapement_actors::event_log::merged;
-use escapement_actors::persistence::{HashChainError, HashChainErrorKind};
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::{ChainHead, Record};
 use escapement_domain::tenants::shard::ShardFact;
+use escapement_history::event_log::{arrival_begin, merged};
+use escapement_history::persistence::{HashChainError, HashChainErrorKind};
 
 use super::archive::{Archive, AuditError};
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use escapement_actors::output::OUTPUT_BYTES;
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink, OutputStream,
 };
@@ -10,6 +9,7 @@ use escapement_domain::tasks::action::{Action, Operation};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
+use escapement_history::output::OUTPUT_BYTES;
 
 use super::failed;
 use super::output::Transcript;

@@ -22,7 +22,6 @@ use std::error::Error;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
-use escapement_actors::output::OUTPUT_BYTES;
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputSink,
 };
@@ -38,6 +37,9 @@ use hyper::header::{self, HeaderMap};
 use tokio::sync::oneshot;
 use tokio::time::error::Elapsed;
 use tokio_util::sync::CancellationToken;
+use connector::Connector;
+use pool::{Pool, SendFailure};
+use escapement_history::output::OUTPUT_BYTES;
 
 use self::response::Body;
 use super::callbacks::{CallbackGuard, Callbacks};
@@ -46,8 +48,6 @@ use super::output::Transcript;
 use super::secrets::{MaskingExecutor, SecretUse};
 use super::test_plan::TestPlan;
 use super::{ArtifactExchange, AttemptFiles, ExecutorError, failed, failure};
-use connector::Connector;
-use pool::{Pool, SendFailure};
 pub use proxy::Route;
 use request::request;
 use server::Server;

@@ -10,12 +10,7 @@ use escapement_actors::concurrency;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::dispatcher::{Dispatcher, DispatcherDependencies};
 use escapement_actors::local_replica::LocalReplica;
-use escapement_actors::output::OutputCapture;
 use escapement_actors::pool::Pool;
-use escapement_actors::ports::{
-    ArtifactStore, Clock, Entropy, Executors, Files, Leader, Leadership, Observer, Storage,
-};
-use escapement_actors::projection::Projections;
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
 use escapement_actors::wheel::{WheelDependencies, WheelHandle};
@@ -37,6 +32,10 @@ use futures::future::LocalBoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use escapement_history::output::OutputCapture;
+use escapement_actors::ports::{ArtifactStore, Clock, Entropy, Executors, Leader, Leadership, Observer};
+use escapement_history::ports::{Files, Storage};
+use escapement_history::projection::Projections;
 
 use super::alerter::evaluate_alerts_periodically;
 use super::bulk_operations::advance_while_leading;
@@ -138,7 +137,7 @@ pub enum AssemblyError {
     Log(#[from] StartError),
     /// The read models failed to start.
     #[error(transparent)]
-    Projections(#[from] escapement_actors::persistence::Failure),
+    Projections(#[from] escapement_history::persistence::Failure),
     /// The event log is damaged, and there is no peer to repair it from.
     #[error("cannot start: {0}")]
     DamagedEvents(String),

@@ -11,13 +11,13 @@ use std::time::Duration;
 use escapement_actors::concurrency::join_few;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock;
-use escapement_actors::projection::Projections;
 use escapement_domain::base::identifier::NodeId;
 use escapement_raft::Transport;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+use escapement_history::projection::Projections;
 
 use super::peer::{PeerRequest, Reply};
 

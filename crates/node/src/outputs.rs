@@ -6,10 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::concurrency::join_few;
-use escapement_actors::output::OutputPage;
-use escapement_actors::output::{OUTPUT_BYTES, OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError, ArtifactStore};
-use escapement_actors::projection::Projections;
 use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::encoding::codec::Since;
 use escapement_raft::{Group, Transport};
@@ -21,6 +18,8 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
+use escapement_history::output::{OutputPage, OUTPUT_BYTES, OutputBatch, OutputPosition};
+use escapement_history::projection::Projections;
 
 use super::copies::LocalFiles;
 use super::peer::{PeerRequest, Reply};

@@ -10,8 +10,6 @@ use escapement_actors::host_samples::{AgedSamples, SampleQuery};
 use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
-use escapement_actors::output::OutputCursor;
-use escapement_actors::output::{OutputBatch, OutputPosition};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError, OtherDiskUse};
 use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::base::timestamp::Timestamp;
@@ -25,6 +23,7 @@ use escapement_service::context::cluster::DiskStatus;
 use escapement_service::context::ports::{FileCopy, StoredFile};
 use escapement_service::context::reservations::Reservation;
 use serde::{Deserialize, Serialize};
+use escapement_history::output::{OutputCursor, OutputBatch, OutputPosition};
 
 use super::membership::WireClusterStatus;
 use crate::divergence::ReportedHead;

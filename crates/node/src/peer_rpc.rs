@@ -11,7 +11,6 @@ use escapement_actors::intent::{
 };
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{Clock, Leader};
-use escapement_actors::projection::Projections;
 use escapement_actors::task::TaskRouter;
 use escapement_actors::worker::Leases;
 use escapement_domain::messages::command::Report;
@@ -22,6 +21,7 @@ use escapement_raft::{Group, NodeId, PeerService};
 use escapement_security::Vault;
 use escapement_service::context::cluster::{Cluster, DiskStatus};
 use futures::future::BoxFuture;
+use escapement_history::projection::Projections;
 
 use super::outputs::{NodeOutputs, read_stored};
 use super::peer::{PeerRequest, Reply};

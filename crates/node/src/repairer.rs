@@ -12,9 +12,6 @@ use std::time::Duration;
 
 use escapement_actors::concurrency::join_few;
 use escapement_actors::local_replica::LocalReplica;
-use escapement_actors::persistence::{DamagedFile, DamagedPart};
-use escapement_actors::ports::{History, Log as _};
-use escapement_actors::projection::{Projections, Repaired};
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::NodeId;
 use escapement_domain::encoding::codec::Since;
@@ -22,6 +19,10 @@ use escapement_raft::{Group, Transport};
 use escapement_service::Service;
 use escapement_telemetry::Metrics;
 use tokio::time::{sleep, timeout};
+use escapement_history::persistence::{DamagedFile, DamagedPart};
+use escapement_history::ports::History;
+use escapement_actors::ports::Log as _;
+use escapement_history::projection::{Projections, Repaired};
 
 use super::assembly::{AssemblyError, Node};
 use super::history::PeerHistory;

@@ -15,7 +15,6 @@ use escapement_actors::intent::{
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Clock, Entropy, Leader, Leadership, Log, NoopObserver, UnlimitedDisk};
-use escapement_actors::projection::Projections;
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
 use escapement_actors::worker::clocks::ClockWatch;
@@ -41,6 +40,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use escapement_history::projection::Projections;
 
 use self::files::{MemoryArtifacts, OutputsWithArtifacts};
 use super::{Caller, Consistency, Service, ServiceDependencies, ServiceError};

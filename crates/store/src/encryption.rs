@@ -162,11 +162,11 @@ impl KeyFile {
 
 #[cfg(test)]
 mod tests {
-    use escapement_actors::ports::Cipher as _;
-
-    use super::*;
     use escapement_domain::base::identifier::TenantId;
     use escapement_security::testing::{Counting, vault};
+    use escapement_history::ports::Cipher as _;
+
+    use super::*;
 
     #[test]
     fn a_directory_keeps_its_keys_through_changes_of_the_master_key() {

@@ -1,7 +1,7 @@
 //! The fuzz target for journal frames, leaves and records. An input is parsed as it is, and again behind
 //! valid checksums.
 
-use escapement_actors::ports::Tree;
+use escapement_history::ports::Tree;
 
 use super::record::{decode_plain_record, encode_plain_record};
 use super::run::Run;

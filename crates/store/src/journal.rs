@@ -9,7 +9,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use bincode::config;
-use escapement_actors::ports::{Cipher, Tree};
+use escapement_history::ports::{Cipher, Tree};
 
 use super::memtable::Batch;
 use super::record::{ADDED_BYTES, read_record, write_record};

@@ -10,7 +10,7 @@ use std::iter::Peekable;
 use std::ops::Bound;
 
 use bincode::config;
-use escapement_actors::ports::{Cipher, Tree};
+use escapement_history::ports::{Cipher, Tree};
 
 use super::leaf_files::{LeafFiles, Location};
 use super::record::{read_record, write_record};

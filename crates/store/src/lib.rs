@@ -1,5 +1,5 @@
-//! On-disk and in-memory implementations of the actors' ports [`Storage`](escapement_actors::ports::Storage)
-//! and [`Files`](escapement_actors::ports::Files).
+//! On-disk and in-memory implementations of the actors' ports [`Storage`](escapement_history::ports::Storage)
+//! and [`Files`](escapement_history::ports::Files).
 //!
 //! Invariants: a batch becomes visible, and survives a crash, atomically; data covered by a successful `sync`
 //! is durable; a record that fails its checksum is never skipped, but is an error that names its tree and

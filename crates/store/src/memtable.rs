@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_actors::ports::{Tree, Write};
+use escapement_history::ports::{Tree, Write};
 
 use super::run::{RowChange, Run, merge};
 

@@ -6,8 +6,8 @@
 
 use std::{fmt, io};
 
-use escapement_actors::ports::{Cipher, Tree};
 use escapement_domain::base::planted::Bug;
+use escapement_history::ports::{Cipher, Tree};
 
 /// The first byte of an unencrypted value.
 const VERSION: u8 = 1;

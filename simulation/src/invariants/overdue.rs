@@ -131,7 +131,7 @@ impl TaskDeadlines {
             Event::TaskMissed { task, first, last, .. } => {
                 for at in [*first, *last] {
                     self.expect(
-                        ExecutionId::of(*task, Occurrence::Scheduled(at), at),
+                        Occurrence::Scheduled(at).execution_id(*task, at),
                         at,
                         at,
                         recorded,

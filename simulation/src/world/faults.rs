@@ -7,9 +7,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use escapement_actors::ports::Tree;
 use escapement_domain::base::identifier::NodeId;
 use escapement_domain::base::timestamp::Timestamp;
+use escapement_history::ports::Tree;
 
 use super::World;
 use super::damage::LogHealth;

@@ -13,8 +13,6 @@ use std::time::Duration;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::pool::Pool;
-use escapement_actors::ports::{Executors, Leadership, Observer, Storage, UnlimitedDisk};
-use escapement_actors::projection::{Projections, invalidate_output_index};
 use escapement_domain::base::identifier::NodeId;
 use escapement_domain::messages::command::{Programs, WorkerCapabilities};
 use escapement_executor::{Callbacks, ProcessRules};
@@ -26,6 +24,9 @@ use escapement_telemetry::Spans;
 use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
+use escapement_actors::ports::{Executors, Leadership, Observer, UnlimitedDisk};
+use escapement_history::ports::Storage;
+use escapement_history::projection::{Projections, invalidate_output_index};
 
 use super::World;
 use super::clock::MachineClock;

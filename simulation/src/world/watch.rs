@@ -7,9 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::local_replica::LocalReplica;
-use escapement_actors::persistence::Failure;
-use escapement_actors::ports::{Storage, Tree};
-use escapement_actors::projection::{ExecutionQuery, Projections, RollupCollector, dump};
 use escapement_domain::base::identifier::{NodeId, TaskId, TenantId};
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::state::{Execution, Occurrence, Stage};
@@ -21,6 +18,9 @@ use escapement_domain::schedule::jitter_of;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::{PauseTerms, Phase, Task};
 use futures::FutureExt;
+use escapement_history::persistence::Failure;
+use escapement_history::ports::{Storage, Tree};
+use escapement_history::projection::{ExecutionQuery, Projections, RollupCollector, dump};
 
 use super::World;
 use super::clients::{TENANTS, caller};

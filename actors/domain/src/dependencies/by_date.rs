@@ -59,7 +59,7 @@ impl Occurrence {
 
 /// Stands for the execution of a join that is due, but has not started.
 pub(crate) fn unstarted_join(task: TaskId, scheduled_at: Timestamp) -> ExecutionId {
-    ExecutionId::of(task, Occurrence::Joined { end: 0 }, scheduled_at)
+    Occurrence::Joined { end: 0 }.execution_id(task, scheduled_at)
 }
 
 /// The leader's answer to a question of the state.

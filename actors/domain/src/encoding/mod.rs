@@ -1,4 +1,6 @@
 //! The binary encoding of stored values, and what each of its versions has added.
 
 pub mod capability;
-pub mod codec;
+mod later_variants;
+
+pub use escapement_base::codec;

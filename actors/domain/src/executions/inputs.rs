@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::identifier::ExecutionId;
 use crate::base::limits::SMALL_VALUE_BYTES_MAX;
-use crate::base::sparse_box::{Sparse as _, SparseBox, sparse};
 use crate::base::timestamp::Span;
 use crate::encoding::codec::Since;
 use crate::hosts::loan::Lent;
@@ -17,6 +16,8 @@ use crate::starts::counting::{Predecessor, RunDates, RunKind};
 use crate::tasks::sealed::Sealed;
 use crate::timers::TimerOrigin;
 use crate::workflows::abbreviated_item;
+use crate::base::sparse_box::{Sparse as _, SparseBox};
+use crate::base::sparse;
 
 /// What distinguishes an execution from others of its task. All of its attempts and retries use the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

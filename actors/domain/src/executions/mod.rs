@@ -10,6 +10,7 @@ pub mod decide;
 pub mod error_line;
 pub mod failure;
 pub mod filter;
+mod identity;
 pub mod inputs;
 pub mod progress;
 pub mod retry;

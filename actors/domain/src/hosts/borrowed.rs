@@ -292,7 +292,7 @@ impl Borrowed {
     }
 
     fn attempt(&self, at: Timestamp, token: u64) -> AttemptId {
-        (ExecutionId::of(self.task, Occurrence::Scheduled(at), at), token)
+        (Occurrence::Scheduled(at).execution_id(self.task, at), token)
     }
 }
 

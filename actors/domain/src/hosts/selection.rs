@@ -7,9 +7,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Labels, is_node_host};
-use crate::base::enum_names::enum_names;
 use crate::base::timestamp::Span;
 use crate::tasks::scheduling_rules::Requirement;
+use crate::base::enum_names;
 
 /// Where an action runs, as the client defined it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

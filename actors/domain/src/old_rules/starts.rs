@@ -83,7 +83,7 @@ impl ApplyContext<'_> {
         let budget = self.replica.start_budget(current);
         let command = self.client.map(|client| client.command).ok_or(Rejection::NoSuchTask)?;
         let occurrence = Occurrence::Manual(command);
-        let execution = ExecutionId::of(task, occurrence, self.at);
+        let execution = occurrence.execution_id(task, self.at);
         let mut events = start_under_policy(
             &self.old_with_host_overlap(current),
             &self.replica.executions,
@@ -139,7 +139,7 @@ impl ApplyContext<'_> {
                     ..ExecutionInputs::default()
                 })
             });
-            let execution = ExecutionId::of(id, occurrence, scheduled_at);
+            let execution = occurrence.execution_id(id, scheduled_at);
             Event::TaskScheduled {
                 slot,
                 task: id,
@@ -154,7 +154,7 @@ impl ApplyContext<'_> {
             }
         });
         self.record_start(self.tenant, budget, events);
-        let execution = ExecutionId::of(id, job_occurrence(command, 0), scheduled_at);
+        let execution = job_occurrence(command, 0).execution_id(id, scheduled_at);
         Ok(Accepted::Execution { execution, status: Status::Queued })
     }
 
@@ -199,7 +199,7 @@ impl Task {
         Event::TaskScheduled {
             slot: self.slot,
             task: self.id,
-            execution: ExecutionId::of(self.id, occurrence, instant),
+            execution: occurrence.execution_id(self.id, instant),
             occurrence,
             scheduled_at: instant,
             task_version: self.version,

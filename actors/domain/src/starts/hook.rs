@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::enum_names::enum_names;
 use crate::base::identifier::CommandId;
 use crate::encoding::codec::Since;
 use crate::messages::record::Hash;
 use crate::tasks::sealed::Sealed;
+use crate::base::enum_names;
 
 /// Hooks of one tenant.
 pub(crate) const HOOKS_MAX: usize = 100;

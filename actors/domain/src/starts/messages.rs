@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::schedule::CalendarState;
 use crate::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use crate::base::timestamp::{Span, Timestamp};
 use crate::encoding::codec::Since;
@@ -60,23 +61,6 @@ pub struct StartedJob {
     pub execution: ExecutionId,
     /// Whether it was already waiting with the same key.
     pub is_joined: bool,
-}
-
-/// Whether an enforced calendar allows work. The leader computes it, because replicas may have different time zone data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CalendarState {
-    /// Whether it allows work.
-    pub is_open: bool,
-    /// Until when that is known. From then on the calendar counts as closed, until the leader plans it again.
-    pub until: Timestamp,
-}
-
-impl CalendarState {
-    /// A state that lasts at least until a time.
-    #[must_use]
-    pub const fn new(is_open: bool, until: Timestamp) -> Self {
-        Self { is_open, until }
-    }
 }
 
 /// Why work that has not begun does not run.

@@ -10,7 +10,7 @@ pub mod run_values;
 mod table;
 
 pub use self::messages::{
-    BackfillValues, CalendarState, FireKind, Hold, NewJob, StartEvent, StartRejection, StartRequest,
+    BackfillValues, FireKind, Hold, NewJob, StartEvent, StartRejection, StartRequest,
     StartedJob, Unstarted, UnstartedCause,
 };
 pub use self::table::{Effect, Rule, StartSource};

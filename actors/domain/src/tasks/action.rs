@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::script::Script;
-use crate::base::enum_names::enum_names;
-use crate::base::sparse_box::{Sparse as _, SparseBox, sparse};
 use crate::base::timestamp::Span;
 use crate::encoding::codec::Since;
 use crate::workflows::{Step, Workspace};
+use crate::base::sparse_box::{Sparse as _, SparseBox};
+use crate::base::{sparse, enum_names};
 
 /// The work of an execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -276,7 +276,7 @@ pub(crate) fn start(
     scheduled_at: Timestamp,
     following: Following,
 ) -> Vec<Event> {
-    let execution = ExecutionId::of(task.id, occurrence, scheduled_at);
+    let execution = occurrence.execution_id(task.id, scheduled_at);
     let scheduled = |held| Event::TaskScheduled {
         slot: task.slot,
         task: task.id,
@@ -334,7 +334,7 @@ pub(crate) fn skipped(
     Event::TaskSkipped {
         slot: task.slot,
         task: task.id,
-        execution: ExecutionId::of(task.id, occurrence, scheduled_at),
+        execution: occurrence.execution_id(task.id, scheduled_at),
         occurrence,
         scheduled_at,
         task_version: task.version,

@@ -15,13 +15,13 @@ use super::name::TaskName;
 use super::parameters::Parameter;
 use super::retry_on::RetryOn;
 use super::trigger::{Trigger, TriggerOptions};
-use crate::base::enum_names::enum_names;
 use crate::base::timestamp::{Span, Timestamp};
 use crate::encoding::codec::Since;
 use crate::hosts::Hosts;
 use crate::monitoring::deadline::Deadline;
 use crate::schedule::ZoneOffsets;
 use crate::workflows::{HostOrder, Step, StepWork, Workspace, add_set_up};
+use crate::base::enum_names;
 
 /// A task's definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,16 +8,16 @@ use serde::{Deserialize, Serialize};
 use super::clock_skew::ClockSkew;
 use super::scheduling_rules::{SchedulingRules, Timing};
 use super::sealed::Sealed;
-use crate::base::enum_names::enum_names;
 use crate::base::identifier::{ExecutionId, TaskId, TenantId};
 use crate::base::planted::Bug;
-use crate::base::sparse_box::{Sparse, SparseBox, sparse};
 use crate::base::timestamp::Timestamp;
 use crate::encoding::codec::Since;
 use crate::executions::state::Status;
 use crate::executions::test_exemption::Exemptions;
 use crate::hosts::loan::LentWindow;
 use crate::messages::event::PauseCause;
+use crate::base::sparse_box::{Sparse, SparseBox};
+use crate::base::{sparse, enum_names};
 
 /// One task as every replica holds it: its rules and its encoded definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

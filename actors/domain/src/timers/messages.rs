@@ -29,7 +29,7 @@ impl TimerId {
     /// The execution that it becomes if it fires.
     #[must_use]
     pub fn execution(self, task: TaskId) -> ExecutionId {
-        ExecutionId::of(task, self.occurrence(), self.at)
+        self.occurrence().execution_id(task, self.at)
     }
 }
 

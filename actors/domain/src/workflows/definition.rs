@@ -6,9 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Exclusion, Poll, Wait, WorkspaceUse};
-use crate::base::enum_names::enum_names;
 use crate::base::identifier::TaskId;
-use crate::base::sparse_box::{SparseBox, sparse};
 use crate::base::timestamp::Span;
 use crate::encoding::codec::Since;
 use crate::executions::state::Status;
@@ -18,6 +16,8 @@ use crate::tasks::action::Action;
 use crate::tasks::definition::{Delivery, Retry};
 use crate::tasks::parameters::Parameter;
 use crate::tasks::retry_on::RetryOn;
+use crate::base::sparse_box::SparseBox;
+use crate::base::{sparse, enum_names};
 
 /// One step of a workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{KeptStep, Plan, Step, When};
-use crate::base::enum_names::enum_names;
 use crate::executions::state::Status;
+use crate::base::enum_names;
 
 /// The order in which the hosts of a workflow go through its steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,12 +6,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Step, StepWork};
-use crate::base::enum_names::enum_names;
 use crate::base::identifier::{ExecutionId, TenantId};
 use crate::hosts::{Hosts, RunOn};
 use crate::tasks::action::{Action, ProcessAction};
 use crate::tasks::definition::Definition;
 use crate::tasks::scheduling_rules::Requirement;
+use crate::base::enum_names;
 
 /// The workspace of a program or container. Each has a copy of its task's, so that the checks of secrets apply to the token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -123,7 +123,7 @@ fn session() -> (Session, AgentReport) {
 fn the_host_declines_an_occurrence_that_it_started_early_under_an_ended_loan() {
     let ((mut session, report), task, at) = (session(), TaskId(2), Timestamp(3_600_000));
     session.loans.apply(Vec::new(), &[], false).unwrap();
-    let id = (ExecutionId::of(task, Occurrence::Scheduled(at), at), 9);
+    let id = (Occurrence::Scheduled(at).execution_id(task, at), 9);
     let assignment = Assignment {
         id,
         lost_after: WAIT_MAX,

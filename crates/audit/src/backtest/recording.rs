@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use escapement_actors::projection::lent;
 use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::failure::{Failure, FailureClass};
@@ -19,6 +18,7 @@ use escapement_domain::starts::{NewJob, StartEvent, StartRequest};
 use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::workflows::WorkflowEvent;
+use escapement_history::projection::lent;
 
 use super::SchedulingState;
 use super::outcomes::Outcomes;

@@ -3,10 +3,10 @@
 use std::io;
 
 use bytes::Bytes;
-use escapement_actors::output::{CapturedOutput, OutputPage};
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter};
 use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use serde::{Deserialize, Serialize};
+use escapement_history::output::{CapturedOutput, OutputPage};
 
 use super::reading::Backup;
 use super::restoration::RestoreError;

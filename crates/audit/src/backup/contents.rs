@@ -9,11 +9,8 @@
 use std::io::{self, Read, Write};
 use std::sync::mpsc;
 
-use escapement_actors::event_log::{PruneGuard, pack};
 use escapement_actors::local_replica::LocalReplica;
-use escapement_actors::pieces::{PieceReader, PieceWriter};
 use escapement_actors::ports::Entropy;
-use escapement_actors::projection::read_base;
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::encoding::capability::Capability;
@@ -23,6 +20,9 @@ use escapement_domain::state::ClusterState;
 use escapement_domain::state::snapshot::Snapshot;
 use escapement_security::{DataKeys, Vault, WrappedKeys};
 use tokio_util::sync::CancellationToken;
+use escapement_history::event_log::{PruneGuard, pack};
+use escapement_history::pieces::{PieceReader, PieceWriter};
+use escapement_history::projection::read_base;
 
 use super::attempt_files::FileSource;
 use super::file::NewFile;

@@ -14,11 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use escapement_actors::event_log::Merged;
 use escapement_actors::local_replica::LocalReplica;
-use escapement_actors::persistence::Failure;
-use escapement_actors::ports::{ArtifactKey, ArtifactStore, Files, History, Storage};
-use escapement_actors::projection::{Projections, Replayed, Until, fold};
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::base::timestamp::{Stamp, Timestamp};
 use escapement_domain::encoding::codec;
@@ -32,6 +28,11 @@ use escapement_domain::tenants::shard::{ShardRequest, original_of};
 use escapement_raft::{Address, Foundation};
 use futures::future::BoxFuture;
 use tokio::sync::{Notify, watch};
+use escapement_history::event_log::Merged;
+use escapement_history::persistence::Failure;
+use escapement_actors::ports::{ArtifactKey, ArtifactStore};
+use escapement_history::ports::{Files, History, Storage};
+use escapement_history::projection::{Projections, Replayed, Until, fold};
 
 use super::attempt_files::restore_files;
 use super::frozen_state::FrozenState;

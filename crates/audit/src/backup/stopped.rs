@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 
-use escapement_actors::event_log::EventLog;
 use escapement_actors::local_replica::LocalReplica;
-use escapement_actors::persistence::Failure;
-use escapement_actors::projection::{Until, replay_with};
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::record::Record;
 use escapement_raft::RescuedLog;
+use escapement_history::event_log::EventLog;
+use escapement_history::persistence::Failure;
+use escapement_history::projection::{Until, replay_with};
 
 use super::contents::{Contents, Events};
 use crate::{Archive, AuditError};

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_actors::projection::Reason;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::executions::inputs::ExecutionInputs;
@@ -15,6 +14,7 @@ use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::messages::event::{AttemptEnded, Event, GiveUpCause};
 use escapement_domain::messages::record::Record;
 use escapement_domain::workflows::{KeptRollout, Matrix, MatrixError, WorkflowEvent};
+use escapement_history::projection::Reason;
 
 use super::Fire;
 

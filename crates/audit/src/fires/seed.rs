@@ -6,14 +6,14 @@
 use std::io;
 use std::sync::Arc;
 
-use escapement_actors::event_log::StoredBase;
-use escapement_actors::persistence::Failure;
-use escapement_actors::projection::read_base;
 use escapement_domain::base::identifier::TenantId;
 use escapement_domain::messages::record::Record;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::rules::shards::EXTRACTED;
 use escapement_domain::tenants::shard::{Place, ShardFact, decompress_part, original_of};
+use escapement_history::event_log::StoredBase;
+use escapement_history::persistence::Failure;
+use escapement_history::projection::read_base;
 
 use crate::archive::{Archive, AuditError};
 

@@ -8,8 +8,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::event_log::{NewBase, StoredBase, put_block};
-use escapement_actors::ports::{Files, Storage as _};
 use escapement_audit::{Archive, AuditError, FetchedLogInfo, KnownChain, unframe_blocks};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
@@ -20,6 +18,8 @@ use escapement_domain::base::identifier::TenantId;
 use escapement_domain::messages::record::{ChainHead, Hash};
 use escapement_responses::audit::event::Chains;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
+use escapement_history::event_log::{NewBase, StoredBase, put_block};
+use escapement_history::ports::{Files, Storage as _};
 
 /// Response timeout, enough for several megabytes over a slow link.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);

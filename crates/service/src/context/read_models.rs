@@ -7,11 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use escapement_actors::event_log::PruneGuard;
-use escapement_actors::output::{OutputBatch, OutputPosition};
-use escapement_actors::persistence::{DamagedPart, Failure, HashChainError, HashChainErrorKind};
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
-use escapement_actors::projection::{CauseCounts, Match, Matches, Projections, SearchStep};
 use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::filter::ExecutionFilter;
@@ -22,17 +18,16 @@ use escapement_domain::tasks::state::Stream;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use escapement_history::event_log::PruneGuard;
+use escapement_history::output::{OutputBatch, OutputPosition};
+use escapement_history::persistence::{DamagedPart, Failure, HashChainError, HashChainErrorKind};
+use escapement_history::projection::{CauseCounts, Match, Matches, Projections, SearchStep};
 
 use crate::context::ports::{FileCopy, StoredFile};
 
-pub use escapement_actors::event_log::EventPage;
-pub use escapement_actors::output::{LineStream, OutputCursor, OutputLine, OutputPage};
-pub use escapement_actors::projection::{
-    AttemptEnding, AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, ExecutionAggregates,
-    ExecutionMetrics, ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, Mark, MarkedPage,
-    MillisHistogram, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics, StepRounds,
-    StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
-};
+pub use escapement_history::event_log::EventPage;
+pub use escapement_history::output::{LineStream, OutputCursor, OutputLine, OutputPage};
+pub use escapement_history::projection::{AttemptEnding, AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, ExecutionAggregates, ExecutionMetrics, ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, Mark, MarkedPage, MillisHistogram, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics, StepRounds, StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow};
 
 /// Why this node cannot read history. Use another node.
 #[derive(Debug, thiserror::Error)]

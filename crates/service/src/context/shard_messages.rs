@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_actors::output::OutputPosition;
 use escapement_actors::ports::{ArtifactKey, ArtifactRange};
 use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::messages::command::Idempotency;
@@ -13,6 +12,7 @@ use escapement_domain::tenants::session::SessionId;
 use escapement_domain::tenants::shard::{ShardRejection, ShardRequest};
 use escapement_executor::{CallbackMessage, LeaseToken};
 use serde::{Deserialize, Serialize};
+use escapement_history::output::OutputPosition;
 
 use crate::context::error::ServiceError;
 

@@ -202,7 +202,7 @@ impl<'a> TaskService<'a> {
         // Without options, the response names only the first job. Its command may be an earlier one with the same idempotency key.
         if let Occurrence::Manual(command) = first.occurrence {
             let rest = ids.len()..count;
-            ids.extend(rest.map(|it| ExecutionId::of(task, job_occurrence(command, it), first.scheduled_at)));
+            ids.extend(rest.map(|it| job_occurrence(command, it).execution_id(task, first.scheduled_at)));
         }
         Ok(StartedJobs { first, ids, joined })
     }

@@ -1,6 +1,6 @@
 //! Conformance suite for the `Files` port, run by the tests of each implementation.
 
-use escapement_actors::ports::Files;
+use escapement_history::ports::Files;
 
 /// Checks an empty implementation against the port's contract.
 ///

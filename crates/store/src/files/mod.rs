@@ -20,17 +20,17 @@ use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use escapement_actors::ports::{Cipher, FileJob, Files};
 use escapement_domain::base::identifier::TenantId;
 use escapement_security::DataKeys;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use archive::{Archive, read_part};
+use catalogue::Catalogue;
+use escapement_history::ports::{Cipher, FileJob, Files};
 
 use super::encryption::DATA_KEY;
 use super::quarantine;
 use super::syncer::Poison;
-use archive::{Archive, read_part};
-use catalogue::Catalogue;
 
 pub use archive::ArchiveLocation;
 pub(crate) use artifacts::encrypt_artifacts;

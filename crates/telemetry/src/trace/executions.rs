@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::local_replica::LocalReplica;
-use escapement_actors::projection::lent;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::base::timestamp::Timestamp;
@@ -16,6 +15,7 @@ use escapement_domain::executions::state::{Execution, Holder, Occurrence, Stage}
 use escapement_domain::messages::event::{AttemptEnded, Event};
 use escapement_domain::messages::record::{Record, RecordHeader};
 use escapement_domain::state::ClusterState;
+use escapement_history::projection::lent;
 
 use super::{AttributeValue, Span, SpanId, Spans, TraceId, TraceSpanKind};
 use crate::Metrics;

@@ -127,7 +127,7 @@ impl<'a> TaskLoans<'a> {
                     found.require(is_free, "lent-once", || {
                         format!("task {task}: {at} was lent or settled before")
                     });
-                    let execution = ExecutionId::of(task, Occurrence::Scheduled(at), at);
+                    let execution = Occurrence::Scheduled(at).execution_id(task, at);
                     self.pending.push_back(loan.occurrences.len());
                     loan.occurrences.push(LentModel {
                         at,

@@ -81,7 +81,7 @@ impl ApplyContext<'_> {
         if let Some(open) = self.replica.executions.get(&id) {
             return Err(Rejection::WrongStatus { status: open.status() });
         }
-        if ExecutionId::of(reopening.task, reopening.occurrence, reopening.scheduled_at) != id {
+        if reopening.occurrence.execution_id(reopening.task, reopening.scheduled_at) != id {
             return Err(Rejection::NoSuchExecution);
         }
         require_uncalled(reopening)?;

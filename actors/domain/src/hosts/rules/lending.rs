@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
+use crate::base::identifier::{TaskId, TenantId};
 use crate::base::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
 use crate::base::planted::Bug;
 use crate::base::timestamp::Timestamp;
@@ -223,7 +223,7 @@ impl ApplyContext<'_> {
         let ((tenant, task), name) = (key, host.clone());
         let (slot, next, task_version) = (current.slot, current.next, loan.task_version);
         let (occurrence, scheduled_at) = (Occurrence::Scheduled(outcome.at), outcome.at);
-        let execution = ExecutionId::of(task, occurrence, scheduled_at);
+        let execution = occurrence.execution_id(task, scheduled_at);
         // The host's clock may be wrong.
         let handled_at = outcome.handled_at.max(scheduled_at).min(self.at);
         let lent = Some(Arc::new(Lent { host: name.clone(), token, handled_at }));

@@ -22,10 +22,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::enum_names::enum_names;
 use crate::base::identifier::{ExecutionId, TaskId};
 use crate::base::timestamp::{Span, Timestamp};
 use crate::encoding::codec::Since;
+use crate::base::enum_names;
 
 pub use causes::ERROR_CHANGED;
 pub use event::{IncidentEvent, IncidentRequest, Log, MessageOutcome, Selection};

@@ -282,7 +282,7 @@ impl Entry {
     pub fn execution(&self, task: TaskId) -> Option<ExecutionId> {
         match self.link {
             Link::None => None,
-            Link::Scheduled => Some(ExecutionId::of(task, Occurrence::Scheduled(self.at), self.at)),
+            Link::Scheduled => Some(Occurrence::Scheduled(self.at).execution_id(task, self.at)),
             Link::Other(execution) => Some(execution),
         }
     }

@@ -127,7 +127,7 @@ impl Fold<'_> {
             Occurrence::After { run, .. } => self.reader().ancestors(task).into_iter().any(|ancestor| {
                 let instant = run.scheduled_at();
                 let is_run = |&backfill: &CommandId| {
-                    run == ExecutionId::of(ancestor, Occurrence::Backfill { backfill, instant }, instant)
+                    run == Occurrence::Backfill { backfill, instant }.execution_id(ancestor, instant)
                 };
                 self.task(ancestor).backfills_with_values.iter().any(is_run)
             }),

@@ -214,7 +214,7 @@ impl Fold<'_> {
     /// No further step of a cancelled run starts, and none gets a record.
     pub(super) fn cancel_successors(&mut self, task: TaskId, run: ExecutionId) {
         let at = run.scheduled_at();
-        let is_scheduled = run == ExecutionId::of(task, Occurrence::Scheduled(at), at);
+        let is_scheduled = run == Occurrence::Scheduled(at).execution_id(task, at);
         let entry = self
             .get(task, at)
             .or_else(|| is_scheduled.then(|| self.task(task).entry(task, at, EntryOutcome::Open)));
@@ -298,7 +298,7 @@ impl Fold<'_> {
         // Its predecessors are only counted, or the run has the time of a monitor's ping or of a join.
         self.reader().ancestors(task).into_iter().filter(|_| round == 0).find_map(|id| {
             let row = self.task(id);
-            let is_fire = row.after.is_none() && run == ExecutionId::of(id, Occurrence::Scheduled(at), at);
+            let is_fire = row.after.is_none() && run == Occurrence::Scheduled(at).execution_id(id, at);
             let began = row.latest.as_ref().filter(|latest| latest.link == Link::Other(run));
             began.map(|latest| latest.day).or_else(|| is_fire.then(|| row.day_of(id, at)))
         })

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::state::{Expectation, MonitorRun, MonitorSettings, MonitorState};
-use crate::base::enum_names::enum_names;
 use crate::base::identifier::{TaskId, TenantId};
 use crate::base::timestamp::Timestamp;
 use crate::encoding::codec::Since;
 use crate::executions::failure::Failure;
 use crate::executions::state::Occurrence;
 use crate::tasks::sealed::Sealed;
+use crate::base::enum_names;
 
 /// The SHA-256 digest of the secret part of a ping URL.
 pub type KeyDigest = [u8; 32];

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::messages::{MonitorEvent, PingKind};
-use crate::base::enum_names::enum_names;
 use crate::base::identifier::ExecutionId;
 use crate::base::planted::Bug;
 use crate::base::timestamp::{Span, Timestamp};
 use crate::messages::event::Event;
 use crate::tasks::definition::Definition;
 use crate::tasks::trigger::Trigger;
+use crate::base::enum_names;
 
 /// The health of a monitored job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -246,7 +246,7 @@ impl Deadlines {
             let newest = ended.max_by_key(|(_, watch)| watch.scheduled_at).map(|(execution, _)| *execution);
             newest.into_iter().for_each(|execution| self.put(key, execution, None));
         }
-        self.put(key, ExecutionId::of(key.1, occurrence, scheduled_at), Some(watch));
+        self.put(key, occurrence.execution_id(key.1, scheduled_at), Some(watch));
     }
 
     /// Ends the watches that a success satisfies, and updates the usual duration.
@@ -313,7 +313,7 @@ impl ClusterState {
         let expected = self.monitors.get(key.0, key.1).and_then(|monitor| monitor.expectation);
         let overdue_ping = expected.filter(|ping| watches_pings && ping.is_overdue);
         let overdue_ping =
-            overdue_ping.map(|ping| ExecutionId::of(key.1, Occurrence::Scheduled(ping.at), ping.at));
+            overdue_ping.map(|ping| Occurrence::Scheduled(ping.at).execution_id(key.1, ping.at));
         match &record.event {
             Event::Monitor(MonitorEvent::Expecting { expectation, .. }) if watches_pings => {
                 overdue_ping.into_iter().for_each(|previous| self.deadlines.put(key, previous, None));

@@ -22,7 +22,7 @@ use crate::tasks::state::Task;
 
 /// The key under which `ClusterState::reopened` has the latest claim on an occurrence. No command has this id.
 fn claim_of(task: TaskId, at: Timestamp) -> ExecutionId {
-    ExecutionId::of(task, Occurrence::Backfill { backfill: CommandId(0), instant: at }, at)
+    Occurrence::Backfill { backfill: CommandId(0), instant: at }.execution_id(task, at)
 }
 
 /// The time under which the ledger lists the occurrence of an execution. For a moved one, that is its new time.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
+use crate::base::identifier::{TaskId, TenantId};
 use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
 use crate::encoding::codec::Since;
@@ -34,7 +34,7 @@ impl ClusterState {
         let is_resolved = task.activity.last_execution.is_some_and(|last| {
             last.status.is_failure()
                 && last.scheduled_at == at
-                && last.id != ExecutionId::of(id, Occurrence::Scheduled(at), at)
+                && last.id != Occurrence::Scheduled(at).execution_id(id, at)
         });
 
         if is_resolved

@@ -1,9 +1,6 @@
 //! The footprints of stored types whose fields are public. A type with private fields has its footprint beside it.
 
 use super::footprint;
-use crate::base::identifier::{CommandId, ExecutionId, TaskId};
-use crate::base::rate::Rate;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::encoding::codec;
 use crate::executions::bulk_operation::{BulkEnd, BulkOperation, RefusalGroup};
 use crate::executions::cause::Cause;
@@ -28,7 +25,6 @@ use crate::monitoring::incident::{
 };
 use crate::monitoring::monitor::{Monitor, MonitorRun, MonitorSettings};
 use crate::monitoring::notification::{Delivery, FailureStreak};
-use crate::schedule::calendar::{Calendar, Days, Window};
 use crate::starts::BackfillValues;
 use crate::starts::hook::{Hook, HookCredentials};
 use crate::state::bytes_of_rules;
@@ -243,14 +239,6 @@ footprint! {
     SecretScope, 48 {
         heap: labels, owners;
     }
-    Calendar, 136 {
-        heap: description, timezone, days, windows, dated_windows, edits, day_names;
-        flat: mode, is_enforced, has_weekdays;
-    }
-    Window, 32 {
-        heap: timezone;
-        flat: weekly, from, to;
-    }
     BulkOperation, 432 {
         heap: filter, roles, groups, requested_by, correlation_id, reasons, end, correction;
         flat: id, action, counted_at, total, api_key, started_at, cursor, last_batch, done;
@@ -335,18 +323,6 @@ footprint! {
 
 footprint! {
     flat
-    u8: 1,
-    u16: 2,
-    u32: 4,
-    u64: 8,
-    usize: 8,
-    bool: 1,
-    TaskId: 16,
-    ExecutionId: 16,
-    CommandId: 16,
-    Timestamp: 8,
-    crate::base::day::Day: 4,
-    Span: 8,
     Hash: 32,
     Occurrence: 32,
     Status: 1,
@@ -356,13 +332,10 @@ footprint! {
     Override: 16,
     InstantRange: 16,
     Watch: 64,
-    Rate: 16,
     HeldAttempt: 24,
     LentOccurrence: 16,
     LentStarts: 48,
     MonitorRun: 64,
     Item: 40,
     FailureStreak: 32,
-    Days: 10,
-    [u8; 32]: 32,
 }

@@ -271,11 +271,7 @@ fn a_new_join_gets_earlier_successes_and_runs_for_none_of_their_dates() {
     assert_eq!(Vec::from_iter(world.replica.unrecalled_tasks()), [(world.tenant(), PRICES)]);
 
     let success = |day: i32| {
-        let execution = ExecutionId::of(
-            PRICES,
-            crate::executions::state::Occurrence::Manual(CommandId(0)),
-            time_of(PRICES, day.into()),
-        );
+        let execution = crate::executions::state::Occurrence::Manual(CommandId(0)).execution_id(PRICES, time_of(PRICES, day.into()));
         (
             Day(day),
             crate::dependencies::rules::chains::StepOutcome {

@@ -16,9 +16,9 @@ fn an_occurrence_proposed_twice_fires_once() {
 #[test]
 fn the_execution_id_of_an_occurrence_is_deterministic() {
     let occurrence = crate::executions::state::Occurrence::Scheduled(Timestamp(5));
-    let name = ExecutionId::of(TaskId(1), occurrence, Timestamp(5));
-    assert_eq!(name, ExecutionId::of(TaskId(1), occurrence, Timestamp(5)));
-    assert_ne!(name, ExecutionId::of(TaskId(2), occurrence, Timestamp(5)));
+    let name = occurrence.execution_id(TaskId(1), Timestamp(5));
+    assert_eq!(name, occurrence.execution_id(TaskId(1), Timestamp(5)));
+    assert_ne!(name, occurrence.execution_id(TaskId(2), Timestamp(5)));
     assert_eq!(name.to_string().as_bytes()[14], b'7', "a UUIDv7");
 }
 

@@ -29,7 +29,7 @@ fn world_with(slots: u32, definition: &Definition) -> World {
 fn fire_at(world: &mut World, at: i64, next: i64) -> ExecutionId {
     world.now = at;
     world.fire(TASK, at, Some(next));
-    ExecutionId::of(TASK, Occurrence::Scheduled(Timestamp(at)), Timestamp(at))
+    Occurrence::Scheduled(Timestamp(at)).execution_id(TASK, Timestamp(at))
 }
 
 fn fired(slots: u32, definition: &Definition) -> (World, ExecutionId) {

@@ -7,11 +7,12 @@ use crate::executions::state::{Occurrence, Stage};
 use crate::messages::command::Reopening;
 use crate::placement::ConcurrencyLimit;
 use crate::schedule::calendar::{Calendar, CalendarMode};
-use crate::starts::{CalendarState, NewJob, StartRejection, StartRequest, StartedJob};
 use crate::tasks::parameters::Parameter;
 use crate::tasks::state::PauseTerms;
 use crate::tenants::quota::{Quota, QuotaRequest};
 use crate::workflows::{Axis, Call, Step, StepWork};
+use crate::schedule::CalendarState;
+use crate::starts::{NewJob, StartRejection, StartRequest, StartedJob};
 
 const TASK: TaskId = TaskId(1);
 const SUCCEEDED: AttemptOutcome = AttemptOutcome::Succeeded(None);
@@ -58,7 +59,7 @@ pub(super) fn set_quota(world: &mut World, open_executions: Option<u32>) {
 
 pub(super) fn cancelled(task: TaskId, occurrence: Occurrence, scheduled_at: Timestamp) -> Reopening {
     Reopening {
-        execution: ExecutionId::of(task, occurrence, scheduled_at),
+        execution: occurrence.execution_id(task, scheduled_at),
         task,
         occurrence,
         scheduled_at,

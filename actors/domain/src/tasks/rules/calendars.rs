@@ -14,12 +14,12 @@ use crate::messages::event::Event;
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};
 use crate::schedule::calendar::Calendar;
-use crate::starts::CalendarState;
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
 use crate::state::footprint::{Counted, account, footprint};
 use crate::tasks::state::Task;
 use crate::tenants::rules::shards::Transfer;
+use crate::schedule::CalendarState;
 
 /// A calendar with its version and modification time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::run::HostItem;
-use crate::base::identifier::ExecutionId;
 use crate::base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
 use crate::base::planted::Bug;
 use crate::encoding::capability::Capability;
@@ -88,7 +87,7 @@ impl ApplyContext<'_> {
             HostItem::Begun(occurrence) => self
                 .replica
                 .executions
-                .get(&ExecutionId::of(whole.task, occurrence, whole.scheduled_at))
+                .get(&occurrence.execution_id(whole.task, whole.scheduled_at))
                 .map(Some),
             HostItem::Absent => None,
         }

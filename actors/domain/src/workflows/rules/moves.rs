@@ -366,7 +366,7 @@ impl Decider<'_, '_> {
     fn identify(&self, step: usize, item: Option<u32>) -> (ExecutionId, Occurrence) {
         let (run, round) = (self.whole.id, self.run.round);
         let occurrence = Occurrence::Step { run, round, step: position(step), item, since: Since };
-        (ExecutionId::of(self.whole.task, occurrence, self.whole.scheduled_at), occurrence)
+        (occurrence.execution_id(self.whole.task, self.whole.scheduled_at), occurrence)
     }
 
     fn binding(&self, step: usize, item: Option<u32>) -> Arc<ExecutionInputs> {
@@ -411,7 +411,7 @@ impl Decider<'_, '_> {
                     self.context.resumable_call(self.whole, step, item).map(|resumed| resumed.execution);
                 let called = Occurrence::Called { step: execution, since: Since };
                 Box::new(resumed.unwrap_or_else(|| {
-                    ExecutionId::of(call.task, called, self.context.time_of_call(self.whole))
+                    called.execution_id(call.task, self.context.time_of_call(self.whole))
                 }))
             });
         // A call never waits in the queue. One whose matrix is invalid is held too, and calls nothing.

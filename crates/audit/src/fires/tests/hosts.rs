@@ -10,7 +10,7 @@ use escapement_domain::workflows::{Matrix, WorkflowEvent};
 use super::*;
 
 fn run() -> ExecutionId {
-    ExecutionId::of(TASK, Occurrence::Scheduled(minute(1)), minute(1))
+    Occurrence::Scheduled(minute(1)).execution_id(TASK, minute(1))
 }
 
 fn expanded(hosts: &[&str]) -> Event {
@@ -39,7 +39,7 @@ fn completed(execution: ExecutionId) -> Event {
 /// The events that create an item's execution and complete it.
 fn succeeded(item: u32, host: Option<&str>) -> [Event; 2] {
     let occurrence = Occurrence::Step { run: run(), round: 1, step: 0, item: Some(item), since: Since };
-    let execution = ExecutionId::of(TASK, occurrence, minute(1));
+    let execution = occurrence.execution_id(TASK, minute(1));
     let scheduled = Event::TaskScheduled {
         slot: 0,
         task: TASK,

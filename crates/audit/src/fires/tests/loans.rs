@@ -47,7 +47,7 @@ impl SyntheticLog {
     fn reports(&mut self, at: i64, instant: i64, decision: LentDecision) {
         let (task, scheduled_at) = (TASK, minute(instant));
         let occurrence = Occurrence::Scheduled(scheduled_at);
-        let execution = ExecutionId::of(task, occurrence, scheduled_at);
+        let execution = occurrence.execution_id(task, scheduled_at);
         let lent =
             Some(Arc::new(Lent { host: HOST.into(), token: 2, handled_at: scheduled_at.plus(Span(5)) }));
         let binding = Some(Arc::new(ExecutionInputs { lent: lent.clone(), ..ExecutionInputs::default() }));
@@ -140,7 +140,7 @@ fn a_late_report_is_judged_by_the_time_on_the_host() {
 fn an_attempt_that_is_lost_after_its_start_has_fired() {
     let mut log = lending(0, 15);
     log.reports(10, 10, LentDecision::Started);
-    let execution = ExecutionId::of(TASK, Occurrence::Scheduled(minute(10)), minute(10));
+    let execution = Occurrence::Scheduled(minute(10)).execution_id(TASK, minute(10));
     log.add(
         minute(11),
         Event::TaskLost { task: TASK, execution, cause: RequeueCause::WorkerLost { token: 2 } },

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
-use escapement_actors::event_log::unpack;
 use escapement_audit::backtest::{Backtest, Proposal, Proposed, Recording, SchedulingState, TaskDifference};
 use escapement_audit::unframe_blocks;
 use escapement_client::client::{Client, Request};
@@ -24,6 +23,7 @@ use escapement_service::tasks::schedules::calendar_input::calendar;
 use escapement_service::workers::limits::gate_input;
 use escapement_service::workers::limits::pools::pool_definition;
 use escapement_task_files::tasks::{RequestedState, TaskNames, definition_json, validate_without_cluster};
+use escapement_history::event_log::unpack;
 
 use super::check::assumed_id;
 use super::export_portability::fit_to_cluster;

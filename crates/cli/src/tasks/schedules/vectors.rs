@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn the_committed_vectors_pass() {
         let (tally, printed) =
-            run(include_str!("../../../../../actors/domain/tests/vectors/cron.jsonl"), Output::Table);
+            run(include_str!("../../../../../crates/schedule/tests/vectors/cron.jsonl"), Output::Table);
         assert_eq!((tally, printed.as_str()), (Tally { passed: 600, failed: 0 }, ""));
     }
 

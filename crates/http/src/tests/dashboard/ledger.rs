@@ -39,7 +39,7 @@ async fn nightly(api: &Api, name: &str, fields: Value) -> TaskId {
 fn reach(api: &Api, task: TaskId, number: u64) -> ExecutionId {
     api.node.advance(night(number).0 - api.node.service.now().0);
     api.node.settle();
-    ExecutionId::of(task, Occurrence::Scheduled(night(number)), night(number))
+    Occurrence::Scheduled(night(number)).execution_id(task, night(number))
 }
 
 async fn disable_owner(api: &Api) {

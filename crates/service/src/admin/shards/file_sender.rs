@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use escapement_actors::output::OutputPosition;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
 use escapement_domain::base::collecting::SharedSort as _;
 use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
@@ -14,6 +13,7 @@ use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::{Departure, Place, ShardStep};
+use escapement_history::output::OutputPosition;
 
 use crate::admin::shards::mover::Mover;
 use crate::context::error::ServiceError;

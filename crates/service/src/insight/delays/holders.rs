@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use escapement_actors::projection::Reason;
 use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_history::projection::Reason;
 
 use super::phases::first_grant;
 use super::tracer::Tracer;

@@ -3,9 +3,9 @@
 //! The baseline is the median of the same window on previous days, and its spread is the median absolute
 //! deviation (MAD). A single bad day changes neither.
 
-use escapement_actors::projection::{ExecutionRow, MillisHistogram, Rollup};
 use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
+use escapement_history::projection::{ExecutionRow, MillisHistogram, Rollup};
 
 use super::rule::{AlertMetric, MetricRule};
 

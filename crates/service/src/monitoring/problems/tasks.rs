@@ -51,7 +51,7 @@ struct TaskScan {
 fn was_dropped(task: TaskId, last: LastExecution, now: Timestamp) -> bool {
     matches!(last.status, Status::Cancelled | Status::Skipped)
         && now.since(last.finished_at) <= PROBLEM_LISTED_FOR
-        && last.id != ExecutionId::of(task, Occurrence::Scheduled(last.scheduled_at), last.scheduled_at)
+        && last.id != Occurrence::Scheduled(last.scheduled_at).execution_id(task, last.scheduled_at)
 }
 
 impl TaskScan {

@@ -81,7 +81,7 @@ impl DateService<'_> {
         let name = caller.name_in(definition);
         let takes_values =
             definition.parameters.values().any(|it| it.from.is_none() || it.previous_pointer().is_some());
-        let fire = ExecutionId::of(task.id, Occurrence::Scheduled(work.at), work.at);
+        let fire = Occurrence::Scheduled(work.at).execution_id(task.id, work.at);
         if known.is_some_and(|id| takes_values || definition.hosts.is_some() && id != fire) {
             let detail = format!(
                 "the run of `{name}` for this date is no longer kept, so its values and hosts are unknown; give them to \

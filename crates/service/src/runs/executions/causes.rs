@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
 use escapement_domain::base::collecting::SharedSort as _;
 use escapement_domain::base::identifier::ExecutionId;
@@ -17,6 +16,7 @@ use escapement_domain::messages::event::{GiveUpCause, SkipReason};
 use escapement_domain::workflows::Workspace;
 use escapement_domain::workflows::{Plan, item_label};
 use futures::{FutureExt as _, StreamExt as _};
+use escapement_history::projection::Reason;
 
 use super::ExecutionService;
 use super::service::LogQuery;

@@ -78,7 +78,7 @@ impl<'a> TestResultService<'a> {
         let Occurrence::Step { run, round, step, since, .. } = row.occurrence else { return Ok(None) };
         for round in 1..round {
             let first = Occurrence::Step { run, round, step, item: Some(0), since };
-            let id = ExecutionId::of(row.task, first, row.scheduled_at);
+            let id = first.execution_id(row.task, row.scheduled_at);
             if let Some(first) = self.deps.read_models.execution(row.tenant, id)? {
                 return Ok(first.binding.as_ref().and_then(|it| Some(it.options.shard.as_ref()?.history)));
             }
@@ -91,11 +91,7 @@ impl<'a> TestResultService<'a> {
         let mut rows = Vec::new();
         if let Occurrence::Step { run, round, step, item, since } = row.occurrence {
             for round in 1..round {
-                let id = ExecutionId::of(
-                    row.task,
-                    Occurrence::Step { run, round, step, item, since },
-                    row.scheduled_at,
-                );
+                let id = Occurrence::Step { run, round, step, item, since }.execution_id(row.task, row.scheduled_at);
                 let earlier = self.deps.read_models.execution(row.tenant, id)?;
                 rows.extend(earlier.filter(|it| it.matrix_text() == row.matrix_text()));
             }

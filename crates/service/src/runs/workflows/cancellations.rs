@@ -1,8 +1,8 @@
 //! Whether the system, and no person or policy, has cancelled or skipped a run.
 
-use escapement_actors::projection::Reason;
 use escapement_domain::executions::state::CancelCause;
 use escapement_domain::monitoring::ledger::Cause;
+use escapement_history::projection::Reason;
 
 use super::WorkflowService;
 use crate::context::read_models::ExecutionRow;

@@ -2,7 +2,6 @@
 //! executions.
 
 use escapement_actors::intent::Intent;
-use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
 use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use escapement_domain::base::json::Json;
@@ -16,6 +15,7 @@ use escapement_domain::starts::rules::causes::event_document;
 use escapement_domain::starts::{Unstarted, UnstartedCause};
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_security::Permission;
+use escapement_history::projection::Reason;
 
 use super::WorkflowService;
 use super::publication_input::Publication;

@@ -180,7 +180,7 @@ impl<'a> WorkflowService<'a> {
         Ok(self
             .deps
             .read_models
-            .execution(run.tenant, ExecutionId::of(run.task, occurrence, run.scheduled_at))?)
+            .execution(run.tenant, occurrence.execution_id(run.task, run.scheduled_at))?)
     }
 
     /// The number of a run's steps, unless its definition is gone or an item of a matrix may have failed.

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
-use escapement_actors::projection::Reason;
 use escapement_boxed::boxed;
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::{ExecutionId, TenantId};
@@ -18,6 +17,7 @@ use escapement_domain::messages::event::{Event, SkipReason};
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::workflows::{Plan, PlannedStep, WorkflowEvent, result_of_steps};
 use escapement_security::Permission;
+use escapement_history::projection::Reason;
 
 use super::WorkflowService;
 use super::runs::{RunStatus, RunView};

@@ -43,7 +43,7 @@ impl WorkflowService<'_> {
         let run = if row.id.is_step() { row.run() } else { row.id };
         for round in (1..=round).rev() {
             let occurrence = Occurrence::Step { run, round, step: 0, item: None, since: Since };
-            let id = ExecutionId::of(row.task, occurrence, row.scheduled_at);
+            let id = occurrence.execution_id(row.task, row.scheduled_at);
             let found = self.deps.read_models.execution(row.tenant, id)?;
             if let Some(found) = found.filter(|found| found.status == Status::Succeeded) {
                 return Ok(Some(found));

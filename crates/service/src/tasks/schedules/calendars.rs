@@ -10,13 +10,13 @@ use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::command::{OccurrenceOverride, Request};
 use escapement_domain::messages::response::Accepted;
 use escapement_domain::schedule::calendar::Calendar;
-use escapement_domain::starts::CalendarState;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::rules::calendars::StoredCalendar;
 use escapement_domain::tasks::scheduling_rules::Timing;
 use escapement_domain::tasks::state::Task;
 use escapement_security::Permission;
+use escapement_domain::schedule::CalendarState;
 
 use super::ScheduleService;
 use super::calendar_input::calendar_name;

@@ -398,7 +398,7 @@ fn settles(event: &Event, at: Timestamp) -> bool {
         // Only the next record says whether the host started it.
         Event::TaskScheduled { .. } if event.lent().is_some() => false,
         Event::TaskStarted { task, execution, .. } | Event::TaskLost { task, execution, .. } => {
-            *execution == ExecutionId::of(*task, Occurrence::Scheduled(at), at)
+            *execution == Occurrence::Scheduled(at).execution_id(*task, at)
         }
         Event::TaskScheduled { occurrence, scheduled_at, .. }
         | Event::Monitor(MonitorEvent::Due { occurrence, scheduled_at, .. })

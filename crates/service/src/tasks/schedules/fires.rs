@@ -15,8 +15,6 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use escapement_actors::event_log::PruneGuard;
-use escapement_actors::persistence::Failure;
 use escapement_audit::fires::{
     Fire, FireReconciler, Range, ReconciledTimers, ReconciliationError, Seed, Totals,
 };
@@ -27,6 +25,8 @@ use escapement_domain::messages::record::Record;
 use escapement_domain::tasks::state::Stream;
 use escapement_domain::tenants::shard::original_of;
 use parking_lot::Mutex;
+use escapement_history::event_log::PruneGuard;
+use escapement_history::persistence::Failure;
 
 pub(super) use self::from_state::calendars_unchanged_since;
 use self::timers::{BasesWithoutTimers, TIMERS_MAX};

@@ -1,7 +1,8 @@
 //! Tests of stored artifacts, on real files.
 
-use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, Cipher as _, UnlimitedDisk};
 use escapement_security::testing::{Counting, vault};
+use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, UnlimitedDisk};
+use escapement_history::ports::Cipher as _;
 
 use super::*;
 use crate::keys_of_node;

@@ -253,7 +253,7 @@ impl ClusterState {
                 if self.outcome_for_date(tenant, *task, *date).is_some() {
                     return;
                 }
-                let execution = ExecutionId::of(*task, Occurrence::Scheduled(*at), *at);
+                let execution = Occurrence::Scheduled(*at).execution_id(*task, *at);
                 let outcome = StepOutcome { execution, status: Status::Skipped, result: None };
                 self.put_outcome(
                     record,

@@ -223,7 +223,7 @@ impl ApplyContext<'_> {
             let ended = &step.ended;
             ended.status.is_final()
                 && ended.occurrence.run_of(ended.execution) == recalled.run
-                && ExecutionId::of(ended.task, ended.occurrence, ended.scheduled_at) == ended.execution
+                && ended.occurrence.execution_id(ended.task, ended.scheduled_at) == ended.execution
         };
         if !recalled.steps.iter().all(of_run) {
             return Err(Rejection::NoSuchRun);

@@ -117,7 +117,7 @@ impl ApplyContext<'_> {
         let task = self.replica.task(tenant, id)?;
         let sequence = self.replica.tenants.get(tenant.0 as usize)?.head.sequence + 1;
         let occurrence = Occurrence::Monitor { sequence, since: Since };
-        let execution = ExecutionId::of(id, occurrence, self.at);
+        let execution = occurrence.execution_id(id, self.at);
         let event = Event::TaskScheduled {
             slot: task.slot,
             task: id,

@@ -16,13 +16,14 @@ use crate::encoding::capability::Capability;
 use crate::executions::state::Execution;
 use crate::messages::event::{Event, PauseCause};
 use crate::messages::response::{Accepted, Rejection};
-use crate::starts::{CalendarState, Hold, StartEvent};
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
 use crate::state::footprint::account;
 use crate::tasks::state::{PauseTerms, Phase, Task};
 use crate::tenants::rules::shards::Transfer;
 use crate::timers::rules::TaskKey;
+use crate::schedule::CalendarState;
+use crate::starts::{Hold, StartEvent};
 
 /// The executions after which a record leaves the rest of a review to the next.
 const REVIEWED_PER_RECORD: usize = 2_048;

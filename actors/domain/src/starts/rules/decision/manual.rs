@@ -183,7 +183,7 @@ impl ApplyContext<'_> {
                 {
                     return Err(StartRejection::RepeatedKey(key.clone()).into());
                 }
-                joins.insert(position, ExecutionId::of(task.id, job_occurrence(command, first), self.at));
+                joins.insert(position, job_occurrence(command, first).execution_id(task.id, self.at));
             }
         }
         Ok(joins)

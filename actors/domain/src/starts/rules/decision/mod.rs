@@ -79,7 +79,7 @@ impl Start {
         Self {
             source,
             occurrence,
-            execution: ExecutionId::of(task.id, occurrence, scheduled_at),
+            execution: occurrence.execution_id(task.id, scheduled_at),
             scheduled_at,
             binding: None,
             next_after_run: task.next,

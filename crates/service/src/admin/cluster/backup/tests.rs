@@ -4,7 +4,6 @@ use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 
-use escapement_actors::event_log::{BaseChain, BaseHeader, EventLog, NewBase};
 use escapement_audit::backup::format::{SectionKind, Writer};
 use escapement_audit::backup::*;
 use escapement_domain::base::identifier::TenantId;
@@ -13,6 +12,7 @@ use escapement_domain::state::CLUSTER_TENANT;
 use escapement_formats::json;
 use escapement_security::testing::{Counting, vault};
 use escapement_security::{DataKeys, Role, Vault};
+use escapement_history::event_log::{BaseChain, BaseHeader, EventLog, NewBase};
 
 use crate::testing::{TestNode, caller};
 

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use escapement_actors::projection::affects_range;
 use escapement_audit::fires::{Fire, FireReconciler, InitialTaskState, Range, ReconciliationError};
 use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::base::identifier::{TaskId, TenantId};
@@ -24,6 +23,7 @@ use escapement_domain::state::slots::Slots;
 use escapement_domain::tasks::rules::calendars::Calendars;
 use escapement_domain::tasks::scheduling_rules::Timing;
 use escapement_domain::tasks::state::Task;
+use escapement_history::projection::affects_range;
 
 use super::{FIRES_MAX, PAGE, Reconciliation, Source, refused};
 use crate::context::error::ServiceError;

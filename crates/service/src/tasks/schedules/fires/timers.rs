@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use escapement_actors::event_log::PruneGuard;
 use escapement_audit::fires::{Range, ReconciledTimers, TimerLedger};
 use escapement_domain::base::identifier::{TaskId, TenantId};
 use parking_lot::Mutex;
+use escapement_history::event_log::PruneGuard;
 
 use super::refused;
 use crate::context::error::ServiceError;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::output::CapturedOutput;
 use escapement_domain::base::limits::RESULTS_PER_COMMAND_MAX;
 use escapement_domain::encoding::codec::Since;
 use escapement_domain::hosts::AgentRequest;
+use escapement_history::output::CapturedOutput;
 
 use super::Gateway;
 use super::batches::BatchPart;

@@ -6,7 +6,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_actors::output::UploadedOutput;
 use escapement_actors::ports::ArtifactKey;
 use escapement_boxed::boxed;
 use escapement_domain::base::collecting::CollectTree as _;
@@ -25,6 +24,7 @@ use escapement_domain::hosts::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, K
 use escapement_domain::messages::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Overlap;
+use escapement_history::output::UploadedOutput;
 
 use super::batches::{BatchPart, UPDATES_BYTES_MAX, encoded_bytes};
 use super::checks::{ResultBounds, check_instance, check_report, check_uploads, checked_end};

@@ -11,12 +11,12 @@ use std::io;
 use std::sync::Arc;
 
 use escapement_actors::local_replica::{Applied, LocalReplica};
-use escapement_actors::output::{CapturedOutput, UploadedOutput};
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, OutputChunk, OutputStream};
 use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use escapement_domain::hosts::protocol::{AttemptId, Chunk, Position, Stream};
 use escapement_domain::messages::event::Event;
 use parking_lot::Mutex;
+use escapement_history::output::{CapturedOutput, UploadedOutput};
 
 use crate::ServiceError;
 
