@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use escapement_domain::base::limits::GRANTS_PER_COMMAND_MAX;
-use escapement_domain::encoding::capability::Capability;
+use escapement_domain::encoding::capability::{Capability, is_served};
 use escapement_domain::encoding::codec::CodecError;
 use escapement_domain::messages::command::{Command, Origin, Request};
 use escapement_domain::messages::record::Record;
@@ -62,6 +62,8 @@ pub struct LocalReplica {
     weight: AtomicU64,
     subscribers: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Applied>>>,
     is_held: AtomicBool,
+    /// Every request asks for this, and must not wait for the lock of the state.
+    is_outdated: AtomicBool,
 }
 
 impl Default for LocalReplica {
@@ -74,6 +76,7 @@ impl Default for LocalReplica {
             weight: AtomicU64::new(0),
             subscribers: Mutex::new(BTreeMap::new()),
             is_held: AtomicBool::new(false),
+            is_outdated: AtomicBool::new(true),
         }
     }
 }
@@ -162,7 +165,7 @@ impl LocalReplica {
             .collect();
         // Publish before releasing the lock, so that readers see an index that matches the state.
         let copied: Vec<Record> = records.extract_if(.., |record| record.header.origin.is_some()).collect();
-        self.publish(Applied { index, records: records.into(), copied: copied.into(), restored: false });
+        self.publish(&state, Applied { index, records: records.into(), copied: copied.into(), restored: false });
         drop(state);
         Ok(responses)
     }
@@ -170,7 +173,7 @@ impl LocalReplica {
     /// Records an entry without commands.
     pub fn advance(&self, index: u64) {
         let state = self.state.write();
-        self.publish(Applied { index, records: Arc::default(), copied: Arc::default(), restored: false });
+        self.publish(&state, Applied { index, records: Arc::default(), copied: Arc::default(), restored: false });
         drop(state);
     }
 
@@ -183,6 +186,18 @@ impl LocalReplica {
     #[must_use]
     pub fn supports(&self, capability: Capability) -> bool {
         self.read(|replica| replica.supports(capability))
+    }
+
+    /// Whether the state has a format before that of the last release, as a new cluster has too. A node then serves nothing.
+    #[must_use]
+    pub fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Ordering::SeqCst)
+    }
+
+    /// Resolves once the state is not [outdated](Self::is_outdated). A format is never given up, so that lasts.
+    pub async fn until_current(&self) {
+        // It cannot fail, because this value has the sender.
+        let _ = self.watch_applied().wait_for(|_| !self.is_outdated()).await;
     }
 
     /// The index of the last applied entry.
@@ -251,7 +266,7 @@ impl LocalReplica {
         let mut state = self.state.write();
         *state = restored;
         self.restored.store(index, Ordering::SeqCst);
-        self.publish(Applied { index, records: Arc::default(), copied: Arc::default(), restored: true });
+        self.publish(&state, Applied { index, records: Arc::default(), copied: Arc::default(), restored: true });
         drop(state);
     }
 
@@ -267,12 +282,13 @@ impl LocalReplica {
         let mut state = self.state.write();
         let index = self.applied() + 1;
         let records = settle(&mut state, index)?.into();
-        self.publish(Applied { index, records, copied: Arc::default(), restored: false });
+        self.publish(&state, Applied { index, records, copied: Arc::default(), restored: false });
         drop(state);
         Ok(())
     }
 
-    fn publish(&self, applied: Applied) {
+    fn publish(&self, state: &ClusterState, applied: Applied) {
+        self.is_outdated.store(!is_served(state.format()), Ordering::SeqCst);
         let index = applied.index;
         self.recorded.fetch_add((applied.records.len() + applied.copied.len()) as u64, Ordering::SeqCst);
         self.weight.fetch_add(applied.weight(), Ordering::SeqCst);
@@ -285,7 +301,7 @@ impl LocalReplica {
 mod tests {
     use escapement_domain::base::identifier::{Incarnation, NodeId};
     use escapement_domain::base::timestamp::Timestamp;
-    use escapement_domain::encoding::codec::VERSION;
+    use escapement_domain::encoding::codec::{LAST_RELEASED, Since, VERSION};
     use escapement_domain::messages::command::{Origin, Programs, WorkerCapabilities};
     use escapement_domain::messages::response::Rejection;
 
@@ -326,6 +342,18 @@ mod tests {
         let responses = machine.apply(2, &[good]).expect("applied");
         let applied_response = CommandResponse::decode(&responses[0]).expect("a valid response");
         assert!(applied_response.outcome.is_ok(), "{applied_response:?}");
+    }
+
+    #[test]
+    fn the_state_is_outdated_until_it_has_the_format_of_the_last_release() {
+        let replica = LocalReplica::default();
+        for (index, version) in (1..).zip([LAST_RELEASED - 1, LAST_RELEASED]) {
+            assert!(replica.is_outdated());
+            let request = Request::AdoptFormat { version, since: Since };
+            let command = Command { stamp: Timestamp(1_000).into(), origin: Origin::Scheduler, request };
+            replica.apply(index, &[command.encode().into()]).expect("applied");
+        }
+        assert!(!replica.is_outdated());
     }
 
     /// Another version may understand the command, so rejecting it would diverge from those replicas.

@@ -158,7 +158,7 @@ fn every_commented_value_is_the_default_or_a_listed_example() {
 #[test]
 fn a_wrong_default_is_found() {
     for (name, wrong) in [
-        ("storage.format", "11"),
+        ("storage.format", "25"),
         ("storage.reserve_bytes", "1000"),
         ("execution.keep_output", "\"8d\""),
         ("tls.peer_plain", "true"),

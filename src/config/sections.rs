@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use escapement_actors::worker::{default_lease, shortest_lease};
 use escapement_domain::base::limits::{SLOTS_MAX, SPAN_MAX};
-use escapement_domain::encoding::codec::{OLDEST, VERSION};
+use escapement_domain::encoding::codec::{LAST_RELEASED, VERSION};
 use escapement_executor::{
     Cidr, ContainerRules, EgressRule, EnvDeny, FileRules, ProcessPolicy, ProcessRules, ProcessUsers,
     ProgramUser, Route, Sandbox,
@@ -429,7 +429,7 @@ fn storage(
     let cache_bytes = reader.number("cache_bytes", 2 << 20, 1 << 20..=1 << 40);
     let is_given = section.get("reserve_bytes").is_some();
     let reserve_bytes = is_given.then(|| reader.number("reserve_bytes", 0, 0..=1 << 50));
-    let format = reader.number("format", VERSION.into(), OLDEST.into()..=VERSION.into());
+    let format = reader.number("format", VERSION.into(), LAST_RELEASED.into()..=VERSION.into());
     // Only validated here: `Config::event_file_bytes` returns it.
     reader.number("event_file_bytes", 0, 64 << 10..=8 << 20);
     StorageConfig {

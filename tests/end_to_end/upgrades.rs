@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use escapement_domain::encoding::codec::{OLDEST, VERSION};
+use escapement_domain::encoding::codec::{LAST_RELEASED, VERSION};
 use serde_json::{Value, json};
 
 use crate::failover::assert_fires_every_second;
@@ -23,7 +23,7 @@ struct OldReleaseNodes(Mutex<BTreeSet<u64>>);
 impl Hosts for OldReleaseNodes {
     fn wrap_command(&self, node: u64, mut command: Command) -> Command {
         if self.0.lock().expect("the lock is not poisoned").contains(&node) {
-            command.env("ESCAPEMENT__STORAGE__FORMAT", OLDEST.to_string());
+            command.env("ESCAPEMENT__STORAGE__FORMAT", LAST_RELEASED.to_string());
         }
         command
     }
@@ -50,7 +50,7 @@ fn a_rolling_upgrade_misses_no_occurrence_and_adopts_the_new_format_only_at_the_
     let task = cluster.any().create_id(&beat);
     await_count(&cluster.any(), &task, "succeeded", 2);
     for id in 1..=3 {
-        assert_eq!(adopted(&cluster.any()), Vec::<Value>::new(), "node {id} runs the previous release");
+        assert_eq!(adopted(&cluster.any()), [json!(LAST_RELEASED)], "node {id} runs the previous release");
         assert_eq!(cluster.terminate(id), Some(0));
         before.0.lock().expect("the lock is not poisoned").remove(&id);
         cluster.restart(id);
@@ -59,6 +59,6 @@ fn a_rolling_upgrade_misses_no_occurrence_and_adopts_the_new_format_only_at_the_
         cluster.make_leader(id);
         cluster.any().create(&noop(&format!("made meanwhile {id}"), &every_second()));
     }
-    until("every member reads the new format", || adopted(&cluster.any()) == [json!(VERSION)]);
+    until("every member reads the new format", || adopted(&cluster.any()) == [json!(LAST_RELEASED), json!(VERSION)]);
     assert_fires_every_second(&cluster.any(), &task);
 }

@@ -260,6 +260,15 @@ impl Bug {
         PLANTED.set(bug);
     }
 
+    /// Whether any bug is active.
+    #[must_use]
+    pub fn is_any_planted() -> bool {
+        cfg_select! {
+            feature = "planted" => PLANTED.get().is_some(),
+            _ => false,
+        }
+    }
+
     /// Whether it is active: never, in a build without the feature.
     #[must_use]
     pub fn is_planted(self) -> bool {

@@ -45,7 +45,7 @@ use super::disk_handover::DiskHandover;
 use super::formats::FormatNegotiator;
 use super::history::PeerHistory;
 use super::leader::LeaderFinder;
-use super::log::{GroupLog, follow_leadership};
+use super::log::{GroupLog, follow_leadership, follow_once_current};
 use super::membership::NodeCluster;
 use super::notifier::Notifier;
 use super::outputs::NodeOutputs;
@@ -270,7 +270,9 @@ impl Node {
         }
         projections.fetch_from(Arc::new(PeerHistory::new(node, group.clone(), transport.clone())));
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
-        spawner.start(follow_leadership(group.leadership(), leadership_sender));
+        spawner.start(follow_once_current(machine.clone(), group.leadership(), leadership_sender));
+        let (role_sender, raft_role) = watch::channel(Leadership::default());
+        spawner.start(follow_leadership(group.leadership(), role_sender));
         let clock = environment.clock.clone();
         let observer = environment.observer.clone();
         let removal = Removal::default();
@@ -306,6 +308,7 @@ impl Node {
             clocks,
             transport,
             leadership,
+            raft_role,
             divergence,
         };
         let running = core.start_actors(environment, lease)?;
@@ -377,6 +380,8 @@ struct Core {
     clocks: Arc<ClockWatch>,
     transport: Arc<dyn Transport>,
     leadership: watch::Receiver<Leadership>,
+    /// The leadership even while the state is outdated, for the two loops that the adoption of a format needs.
+    raft_role: watch::Receiver<Leadership>,
     divergence: DivergenceDetector,
     queues: QueueWatch,
 }
@@ -525,7 +530,7 @@ impl Core {
             transport: self.transport.clone(),
             clock: environment.clock.clone(),
             clocks: self.clocks.clone(),
-            leadership: self.leadership.clone(),
+            leadership: self.raft_role.clone(),
         }
     }
 
@@ -537,7 +542,7 @@ impl Core {
             transport: self.transport.clone(),
             machine: self.machine.clone(),
             clocks: self.clocks.clone(),
-            leadership: self.leadership.clone(),
+            leadership: self.raft_role.clone(),
         }
     }
 

@@ -1,8 +1,13 @@
 //! Negotiates the format version to write: the newest that every member can read.
 //!
-//! During a rolling upgrade some nodes still run an older release. The leader queries each member's newest
+//! During a rolling upgrade some nodes still run the last release. The leader queries each member's newest
 //! readable version and adopts the minimum through the log. Until then, nothing that needs a newer version is
-//! proposed. Does not contain: which data needs which version; the domain's codec determines that.
+//! proposed.
+//!
+//! No node serves in a format before that of the last release. A leader therefore adopts that one without the members
+//! that do not respond, so that a dead member cannot stop a cluster that was upgraded as a whole.
+//!
+//! Does not contain: which data needs which version; the domain's codec determines that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +18,7 @@ use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Leadership;
 use escapement_actors::worker::clocks::ClockWatch;
 use escapement_domain::base::identifier::NodeId;
-use escapement_domain::encoding::codec::Since;
+use escapement_domain::encoding::codec::{self, LAST_RELEASED, Since};
 use escapement_domain::messages::command::{Command, Origin, Request};
 use escapement_domain::state::ClusterState;
 use escapement_raft::{Group, Transport};
@@ -32,6 +37,31 @@ const QUERY_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// know which clocks to trust.
 const PROPOSAL_RETRY_DELAY: Duration = Duration::from_millis(10);
 
+/// What the members have responded about their versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Survey {
+    /// All have responded, and read this version.
+    Complete { common: u8 },
+    /// Some have not responded. The others read the format of the last release.
+    Incomplete,
+    /// This member runs a program from before the last release.
+    Outdated { member: NodeId },
+}
+
+impl Survey {
+    /// Combines the leader's own version with that of each other member, which is `None` without a response.
+    fn of(own: u8, others: impl IntoIterator<Item = (NodeId, Option<u8>)>) -> Self {
+        let mut common = Some(own);
+        for (member, newest) in others {
+            if newest.is_some_and(|newest| newest < LAST_RELEASED) {
+                return Self::Outdated { member };
+            }
+            common = common.zip(newest).map(|(common, newest)| common.min(newest));
+        }
+        common.map_or(Self::Incomplete, |common| Self::Complete { common })
+    }
+}
+
 /// Adopts new format versions.
 #[derive(Clone)]
 pub(crate) struct FormatNegotiator {
@@ -42,6 +72,7 @@ pub(crate) struct FormatNegotiator {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) machine: Arc<LocalReplica>,
     pub(crate) clocks: Arc<ClockWatch>,
+    /// The Raft role, whatever the format is.
     pub(crate) leadership: watch::Receiver<Leadership>,
 }
 
@@ -58,21 +89,13 @@ impl FormatNegotiator {
                 }
                 continue;
             }
-            let common = self.common().await;
-            let pause = match common {
-                Some(common) if common > adopted => {
-                    if self.adopt(common).await {
-                        tracing::info!(
-                            format = common,
-                            "upgraded the storage format version: every member supports it"
-                        );
-                        QUERY_RETRY_DELAY
-                    } else {
-                        PROPOSAL_RETRY_DELAY
-                    }
-                }
-                Some(_) => QUERY_INTERVAL,
-                None => QUERY_RETRY_DELAY,
+            let pause = match self.survey().await {
+                Survey::Complete { common } if common > adopted => self.adopt(common).await,
+                Survey::Complete { .. } => QUERY_INTERVAL,
+                Survey::Incomplete if adopted < LAST_RELEASED => self.adopt(LAST_RELEASED).await,
+                Survey::Incomplete => QUERY_RETRY_DELAY,
+                Survey::Outdated { member } if adopted < LAST_RELEASED => self.yield_to(member).await,
+                Survey::Outdated { .. } => QUERY_INTERVAL,
             };
             if matches!(timeout(pause, self.leadership.changed()).await, Ok(Err(_))) {
                 return;
@@ -84,34 +107,75 @@ impl FormatNegotiator {
     pub(crate) async fn adopted(self) {
         let mut applied = self.machine.watch_applied();
         if self.machine.read(ClusterState::format) < self.newest
-            && let Some(common) = self.common().await
+            && let Survey::Complete { common } = self.survey().await
         {
             while self.machine.read(ClusterState::format) < common && applied.changed().await.is_ok() {}
         }
     }
 
-    /// The newest version that every member can read, or `None` if one does not respond.
-    async fn common(&self) -> Option<u8> {
+    async fn survey(&self) -> Survey {
         let members = self.group.status().members;
-        let others = members.into_keys().map(NodeId).filter(|member| *member != self.node);
+        let others = Vec::from_iter(members.into_keys().map(NodeId).filter(|member| *member != self.node));
         let queries = others
-            .map(|member| PeerRequest::Format { since: Since }.send(&*self.transport, member, QUERY_TIMEOUT));
-        let mut common = self.newest;
-        for reply in join_few(queries).await {
-            match reply {
-                Some(Reply::Format { newest, .. }) => common = common.min(newest),
-                // An older release does not understand the request.
-                _ => return None,
-            }
-        }
-        Some(common)
+            .iter()
+            .map(|member| PeerRequest::Format { since: Since }.send(&*self.transport, *member, QUERY_TIMEOUT));
+        let versions = join_few(queries).await.into_iter().map(|reply| match reply {
+            Some(Reply::Format { newest, .. }) => Some(newest),
+            _ => None,
+        });
+        Survey::of(self.newest, others.iter().copied().zip(versions))
     }
 
-    async fn adopt(&self, version: u8) -> bool {
-        let Ok(stamp) = self.clocks.stamp(self.machine.read(ClusterState::log_time)) else { return false };
+    /// Proposes a version, and returns the time until the next survey.
+    async fn adopt(&self, version: u8) -> Duration {
+        let Ok(stamp) = self.clocks.stamp(self.machine.read(ClusterState::log_time)) else {
+            return PROPOSAL_RETRY_DELAY;
+        };
         let request = Request::AdoptFormat { version, since: Since };
         let command = Command { stamp, origin: Origin::Scheduler, request };
+
+        // The command has the version that it adopts. A member that returns with an older program thus stops before it,
+        // instead of deciding later commands by its own rules.
+        let command = Bytes::from(codec::encode_since(version, &command));
         // Bypass the actors' log port, which holds back commands that are newer than the adopted version.
-        self.group.propose(Bytes::from(command.encode())).await.is_ok()
+        if self.group.propose(command).await.is_err() {
+            return PROPOSAL_RETRY_DELAY;
+        }
+        tracing::info!(format = version, "upgraded the storage format version");
+        QUERY_RETRY_DELAY
+    }
+
+    /// Lets a member lead that still serves in the cluster's old format, and returns the time until the next survey.
+    async fn yield_to(&self, member: NodeId) -> Duration {
+        tracing::error!(
+            "this node cannot serve, because node {member} supports only formats below {LAST_RELEASED}: stop all nodes and start \
+             them with this program, or upgrade to the last release first (docs/operations/upgrading.md)"
+        );
+        if let Err(error) = self.group.transfer_leadership(Some(member.0)).await {
+            tracing::warn!(%error, "cannot transfer leadership to node {member}");
+        }
+        QUERY_INTERVAL
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn survey(versions: [Option<u8>; 2]) -> Survey {
+        Survey::of(LAST_RELEASED + 1, [NodeId(2), NodeId(3)].into_iter().zip(versions))
+    }
+
+    #[test]
+    fn the_common_version_needs_a_response_from_every_member() {
+        let newer = Some(LAST_RELEASED + 2);
+        assert_eq!(survey([newer, newer]), Survey::Complete { common: LAST_RELEASED + 1 });
+        assert_eq!(survey([Some(LAST_RELEASED), newer]), Survey::Complete { common: LAST_RELEASED });
+        assert_eq!(survey([None, newer]), Survey::Incomplete);
+    }
+
+    #[test]
+    fn a_member_from_before_the_last_release_is_found_beside_a_silent_one() {
+        assert_eq!(survey([None, Some(LAST_RELEASED - 1)]), Survey::Outdated { member: NodeId(3) });
     }
 }

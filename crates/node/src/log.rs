@@ -1,4 +1,7 @@
 //! Adapts the Raft group to the actors' log port.
+//!
+//! Invariant: while the state [is outdated](LocalReplica::is_outdated), the port has no leader, accepts no command and passes no
+//! read. No actor and no operation therefore has code for a format before that of the last release.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +24,8 @@ use super::removal::{NOT_MEMBER, Removal};
 
 /// How long a command waits for the cluster to adopt the format version that it needs.
 const FORMAT_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+const NO_LEADER: SubmitError = SubmitError::NotLeader { leader: None };
 
 /// The log of this node.
 pub struct GroupLog {
@@ -74,6 +79,21 @@ pub(crate) async fn follow_leadership(
     }
 }
 
+/// Passes on the leadership from the moment at which the state is no longer outdated, until the group stops.
+pub(crate) async fn follow_once_current(
+    machine: Arc<LocalReplica>,
+    mut raft_leadership: watch::Receiver<escapement_raft::Leadership>,
+    sender: watch::Sender<Leadership>,
+) {
+    let stopped = async { while raft_leadership.changed().await.is_ok() {} };
+    tokio::select! {
+        biased;
+        () = machine.until_current() => {}
+        () = stopped => return,
+    }
+    follow_leadership(raft_leadership, sender).await;
+}
+
 impl Log for GroupLog {
     fn propose(&self, command: Vec<u8>) -> BoxFuture<'static, Result<CommandResponse, SubmitError>> {
         let group = self.group.clone();
@@ -81,6 +101,9 @@ impl Log for GroupLog {
         let observer = self.observer.clone();
         let machine = self.machine.clone();
         Box::pin(async move {
+            if machine.is_outdated() {
+                return Err(NO_LEADER);
+            }
             // Raft would commit a larger command, which no replica decodes.
             check_size(&command, escapement_domain::tenants::shard::COMMAND_BYTES_MAX)?;
             await_format(&machine, version_of(&command)).await?;
@@ -115,6 +138,9 @@ impl Log for GroupLog {
                 () = removal.known(), if !is_leading => return Err(NOT_MEMBER),
                 passed = group.read_barrier() => passed.map_err(map_read_error)?,
             };
+            if machine.is_outdated() {
+                return Err(NO_LEADER);
+            }
             // The group has applied everything up to the barrier. Raft's internal entries never reach the
             // state machine.
             Ok(machine.applied())

@@ -225,6 +225,9 @@ impl Service {
         if self.deps.cluster.is_recovering() {
             return Err("this node is recovering lost data from its peers");
         }
+        if self.has_outdated_state() {
+            return Err(crate::context::consistency::OUTDATED);
+        }
         if self.deps.log.leadership().borrow().leader.is_none() {
             return Err("no leader is known");
         }

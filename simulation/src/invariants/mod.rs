@@ -24,6 +24,7 @@ mod expired;
 mod fencing;
 mod fold;
 mod followed;
+mod formatted;
 pub(crate) mod hosts;
 pub(crate) mod independent;
 mod justified;
@@ -72,7 +73,7 @@ use crate::profile::Profile;
 type Check = fn(&Evidence, &TaskHistories) -> Vec<String>;
 
 /// Every invariant that is checked at the end, by name.
-const CHECKS: [(&str, Check); 32] = [
+const CHECKS: [(&str, Check); 33] = [
     ("lost", lost::check),
     ("duplicate", duplicate::check),
     ("early", early::check),
@@ -87,6 +88,7 @@ const CHECKS: [(&str, Check); 32] = [
     ("capacity", capacity::check),
     ("members", members::check),
     ("names", names::check),
+    ("formatted", formatted::check),
     ("silent-timeouts", silent_timeouts::check),
     ("chain", chain::check),
     ("fold", fold::check),

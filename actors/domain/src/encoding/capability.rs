@@ -254,3 +254,9 @@ impl Capability {
         format >= self.since()
     }
 }
+
+/// Whether a node serves and fires in a format version. It only replays the data of older ones.
+#[must_use]
+pub const fn is_served(format: u8) -> bool {
+    format >= crate::encoding::codec::LAST_RELEASED
+}

@@ -3,6 +3,8 @@
 //! `evolve` must accept a record whose subject is missing, because it also folds incomplete logs, such as one whose
 //! erasure was interrupted. It therefore asserts only that the parts of the state agree with each other. The subject of a
 //! record is asserted when the record is made, where the state is complete.
+//!
+//! A planted bug can corrupt the state. The simulator's checks must find it, so no assertion ends such a run first.
 
 use std::sync::Arc;
 
@@ -23,30 +25,6 @@ use crate::tenants::security::SecurityEvent;
 use crate::timers::TimerEvent;
 use crate::workflows::WorkflowEvent;
 
-/// The planted bugs that can corrupt the state. The simulator's checks must find them, so no assertion may end the run first.
-const CORRUPTING_BUGS: [Bug; 16] = [
-    Bug::RepeatedOccurrence,
-    Bug::HashOrder,
-    Bug::ForgottenCommand,
-    Bug::ForgetfulUpgrade,
-    Bug::ForgetfulSnapshot,
-    Bug::LostBlocks,
-    Bug::UncheckedChecksum,
-    Bug::FreedKey,
-    Bug::SourceKeepsFiring,
-    Bug::FiredLentOccurrence,
-    Bug::KeptReplacedTimer,
-    Bug::KeptCancelledTimer,
-    Bug::RepeatedDate,
-    Bug::RepeatedItem,
-    Bug::EarlyStep,
-    Bug::UncancelledCall,
-];
-
-fn is_corruption_planted() -> bool {
-    CORRUPTING_BUGS.into_iter().any(Bug::is_planted)
-}
-
 /// A result that can only be `Some` or `true`.
 pub(crate) trait Asserted {
     /// Returns the value. A debug build panics if it is `None` or `false`, which `invariant` rules out.
@@ -57,7 +35,7 @@ impl Asserted for bool {
     #[inline]
     #[track_caller]
     fn asserted(self, invariant: &str) -> Self {
-        debug_assert!(self || is_corruption_planted(), "broken invariant: {invariant}");
+        debug_assert!(self || Bug::is_any_planted(), "broken invariant: {invariant}");
         self
     }
 }
@@ -75,7 +53,7 @@ impl ClusterState {
     /// Asserts that the state has the subject of an event, which `evolve` would otherwise ignore.
     pub(super) fn assert_subject_exists(&self, tenant: TenantId, event: &Event) {
         debug_assert!(
-            self.has_subject(tenant, event) || is_corruption_planted(),
+            self.has_subject(tenant, event) || Bug::is_any_planted(),
             "the subject of {} is missing: {event:?}",
             event.name()
         );

@@ -22,6 +22,9 @@ use crate::problem::Problem;
 use crate::router::{HandlerService, Resource, Route};
 use crate::shards::{proxy, routing};
 
+/// The resources that a node serves in any format, so that an operator can find out why it serves no others.
+const DIAGNOSTICS: [&str; 4] = ["/healthz", "/readyz", "/metrics", "/api/cluster/status"];
+
 /// Serves a request to a resource. `handlers` has one handler for each of its routes, in their order.
 pub(crate) async fn guard(
     resource: &'static Resource,
@@ -40,6 +43,13 @@ pub(crate) async fn guard(
             Err(problem) => request.error_response(problem),
         });
     };
+    if shared.service.has_outdated_state()
+        && !DIAGNOSTICS.contains(&resource.pattern.as_str())
+        && let Err(reason) = shared.service.await_current_format().await
+    {
+        return Ok(request.error_response(refusal(&shared, route.entry.access, Problem::not_ready(reason))));
+    }
+
     let handler = async |request| serve_here(route, request, &shared, next).await;
     match &shared.shards {
         // Boxed, so that a cluster without shards does not pay for the size of this future.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use escapement_actors::intent::SubmitError;
+use escapement_boxed::boxed;
 use escapement_domain::base::planted::Bug;
 
 use super::caller::Consistency;
@@ -15,7 +16,27 @@ pub(crate) const CONSISTENCY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before checking for a leader again.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Why a node with an outdated state serves nothing, and the remedy.
+pub(crate) const OUTDATED: &str = "the cluster still has a format from before the last release, in which this node does not serve: \
+                                   start a majority of the nodes with this program, and stop those with an older one";
+
 impl Service {
+    /// Waits while the state has a format in which no node serves. A new or upgraded cluster leaves it within moments.
+    ///
+    /// # Errors
+    /// A message with the remedy.
+    #[boxed]
+    pub async fn await_current_format(&self) -> Result<(), &'static str> {
+        let adopted = self.deps.machine.until_current();
+        tokio::time::timeout(CONSISTENCY_TIMEOUT, adopted).await.map_err(|_| OUTDATED)
+    }
+
+    /// Whether this node has a state, and it is too old to be served. A node without one has no leader, and says that.
+    #[must_use]
+    pub fn has_outdated_state(&self) -> bool {
+        self.deps.machine.is_outdated() && self.deps.machine.applied() > 0
+    }
+
     /// Waits until this node's state may serve a read, and returns the log index that the read reflects.
     ///
     /// # Errors

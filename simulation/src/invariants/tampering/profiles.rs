@@ -48,13 +48,16 @@ const TIMERS: [Alteration; 5] = [
     }),
 ];
 
-const WORKFLOWS: [Alteration; 5] = [
+const WORKFLOWS: [Alteration; 6] = [
     ("watermark", "runs read values from results that were cut", |evidence| {
         alter(evidence, |record| {
             let Event::TaskCompleted { result: Some(result), .. } = &mut record.event else { return false };
             *result = Sealed::in_clear(br#"{"last":{"$truncated":""}}"#.to_vec());
             true
         })
+    }),
+    ("formatted", "no format is adopted", |evidence| {
+        drop_all(evidence, |event| matches!(event, Event::FormatAdopted(..)))
     }),
     ("names", "all tasks are created with one name", |evidence| {
         for record in &mut evidence.records {
