@@ -11,8 +11,8 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use chrono_tz::{TZ_VARIANTS, Tz};
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::schedule::{ZoneData, ZoneDataError, adopt, zone_data_version};
+use escapement_base::collecting::SharedSort as _;
+use escapement_schedule::{ZoneData, ZoneDataError, adopt, zone_data_version};
 
 /// The variable that gives the directory to commands that read no configuration. It also overrides a node's
 /// setting.

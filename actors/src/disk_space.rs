@@ -180,7 +180,7 @@ mod tests {
     use std::io;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::timestamp::Timestamp;
 
     use super::*;
     use crate::ports::DiskUse;

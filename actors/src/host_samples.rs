@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::hosts::AgentId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

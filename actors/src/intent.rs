@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::protocol::AttemptId;
 use escapement_domain::hosts::{AgentId, AgentRequest};
 use escapement_domain::messages::command::{Client, Request, WorkerCapabilities};

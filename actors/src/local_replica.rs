@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use escapement_domain::base::limits::GRANTS_PER_COMMAND_MAX;
+use escapement_base::codec::CodecError;
+use escapement_base::limits::GRANTS_PER_COMMAND_MAX;
 use escapement_domain::encoding::capability::{Capability, is_served};
-use escapement_domain::encoding::codec::CodecError;
 use escapement_domain::messages::command::{Command, Origin, Request};
 use escapement_domain::messages::record::Record;
 use escapement_domain::messages::response::CommandResponse;
@@ -38,14 +38,16 @@ pub struct Applied {
 }
 
 impl Applied {
-    pub(crate) fn weight(&self) -> u64 {
+    /// The sum of the [weights](weight_of) of its records.
+    #[must_use]
+    pub fn weight(&self) -> u64 {
         self.records.iter().chain(self.copied.iter()).map(|record| weight_of(record) as u64).sum()
     }
 }
 
 /// How many ordinary records take the memory of this one. Backlogs are limited by weight, because a record can be a
 /// thousand times the usual size.
-pub(crate) fn weight_of(record: &Record) -> usize {
+pub fn weight_of(record: &Record) -> usize {
     1 + record.body.len() / 512
 }
 
@@ -165,7 +167,10 @@ impl LocalReplica {
             .collect();
         // Publish before releasing the lock, so that readers see an index that matches the state.
         let copied: Vec<Record> = records.extract_if(.., |record| record.header.origin.is_some()).collect();
-        self.publish(&state, Applied { index, records: records.into(), copied: copied.into(), restored: false });
+        self.publish(
+            &state,
+            Applied { index, records: records.into(), copied: copied.into(), restored: false },
+        );
         drop(state);
         Ok(responses)
     }
@@ -173,7 +178,10 @@ impl LocalReplica {
     /// Records an entry without commands.
     pub fn advance(&self, index: u64) {
         let state = self.state.write();
-        self.publish(&state, Applied { index, records: Arc::default(), copied: Arc::default(), restored: false });
+        self.publish(
+            &state,
+            Applied { index, records: Arc::default(), copied: Arc::default(), restored: false },
+        );
         drop(state);
     }
 
@@ -214,7 +222,7 @@ impl LocalReplica {
 
     /// The weight of the records published since startup. A subscriber can compare it with its own sum to find its
     /// backlog.
-    pub(crate) fn weight(&self) -> u64 {
+    pub fn weight(&self) -> u64 {
         self.weight.load(Ordering::SeqCst)
     }
 
@@ -266,7 +274,10 @@ impl LocalReplica {
         let mut state = self.state.write();
         *state = restored;
         self.restored.store(index, Ordering::SeqCst);
-        self.publish(&state, Applied { index, records: Arc::default(), copied: Arc::default(), restored: true });
+        self.publish(
+            &state,
+            Applied { index, records: Arc::default(), copied: Arc::default(), restored: true },
+        );
         drop(state);
     }
 
@@ -299,9 +310,9 @@ impl LocalReplica {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::{Incarnation, NodeId};
-    use escapement_domain::base::timestamp::Timestamp;
-    use escapement_domain::encoding::codec::{LAST_RELEASED, Since, VERSION};
+    use escapement_base::codec::{LAST_RELEASED, Since, VERSION};
+    use escapement_base::identifier::{Incarnation, NodeId};
+    use escapement_base::timestamp::Timestamp;
     use escapement_domain::messages::command::{Origin, Programs, WorkerCapabilities};
     use escapement_domain::messages::response::Rejection;
 

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use bytes::Bytes;
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::dependencies::rules::chains::AttemptValues;
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::executions::error_line::LineDigest;

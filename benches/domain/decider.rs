@@ -4,7 +4,7 @@
 use std::hint::black_box;
 
 use criterion::{BatchSize, Criterion, Throughput};
-use escapement_domain::base::limits::{FIRES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX};
+use escapement_base::limits::{FIRES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX};
 
 use super::world::{TASKS_PER_CREATE, World};
 

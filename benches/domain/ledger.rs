@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::hint::black_box;
 
 use criterion::{Criterion, Throughput};
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::CodecError;
+use escapement_base::codec::CodecError;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::{AttemptEnded, Event};
 use escapement_domain::messages::record::{Hash, Record, RecordHeader};
@@ -15,7 +15,7 @@ use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 
 const TASK: TaskId = TaskId(0);
 const TASKS: u128 = 1_000;

@@ -5,13 +5,13 @@ use std::hint::black_box;
 
 use criterion::measurement::WallTime;
 use criterion::{BenchmarkGroup, Criterion, SamplingMode};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::schedule::Schedule;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::{Dst, Gap, Syntax, Trigger};
+use escapement_schedule::Schedule;
+use escapement_schedule::trigger::{Dst, Gap, Syntax, Trigger};
 
 use super::world::definition;
 

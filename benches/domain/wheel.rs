@@ -3,8 +3,8 @@
 use std::hint::black_box;
 
 use criterion::{BatchSize, Criterion, Throughput};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::base::wheel::Wheel;
+use escapement_base::timestamp::Timestamp;
+use escapement_base::wheel::Wheel;
 
 const HOUR_MS: u64 = 3_600_000;
 const NOW: i64 = 1_800_000_000_000;

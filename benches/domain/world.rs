@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{CommandId, Incarnation, NodeId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_base::codec::{Since, VERSION};
+use escapement_base::identifier::{CommandId, Incarnation, NodeId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{
     AttemptOutcome, AttemptResult, Client, Command, Due, NewTask, Origin, Programs, Report, Request,
     WorkerCapabilities,
@@ -17,7 +17,7 @@ use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::{Definition, Overlap};
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 
 /// Tasks per create command.
 pub(crate) const TASKS_PER_CREATE: usize = 512;

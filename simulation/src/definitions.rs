@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
-use escapement_domain::expression::Expression;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::deadline::Deadline;
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
 use escapement_domain::tasks::action::{Action, Completion, HttpAction, ProcessAction};
 use escapement_domain::tasks::definition::{
     CircuitBreaker, Definition, Delivery, Misfire, MisfirePolicy, Overlap, Retry,
 };
-use escapement_domain::tasks::trigger::{AfterCondition, Dst, IfPast, Syntax, Trigger, TriggerOptions};
+use escapement_domain::tasks::trigger_options::TriggerOptions;
+use escapement_expression::Expression;
+use escapement_schedule::calendar::{Calendar, CalendarMode, Window};
+use escapement_schedule::trigger::{AfterCondition, Dst, IfPast, Syntax, Trigger};
 
 use crate::rng::SimRng;
 

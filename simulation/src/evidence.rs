@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId, NodeId, TaskId, TenantId};
-use escapement_domain::base::rate::Rate;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{CommandId, ExecutionId, NodeId, TaskId, TenantId};
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::messages::record::{Hash, Record};
 use escapement_domain::placement::ConcurrencyLimit;
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Definition;
+use escapement_schedule::calendar::Calendar;
 use escapement_service::monitoring::problems::Problem;
 use escapement_service::tasks::view::TaskState;
 

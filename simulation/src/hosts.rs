@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::{BatchSize, HostSelector, Hosts, IfOffline, Labels, RunOn};
 use escapement_domain::tasks::action::{Action, ProcessAction};
 use escapement_domain::tasks::definition::{Definition, Delivery, Overlap, Retry};
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::workflows::{HostOrder, Step, StepWork, When, Workspace};
+use escapement_schedule::trigger::Trigger;
 
 use crate::definitions::{Behaviour, call, retry};
 use crate::rng::SimRng;

@@ -2,8 +2,8 @@
 //!
 //! The workload and the checker share these settings, so the checker need not read them from the cluster.
 
-use escapement_domain::base::identifier::{NodeId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{NodeId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_service::monitoring::notifications::{Message, Phase, Subject};
 
 /// The settings of a notification.

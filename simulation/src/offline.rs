@@ -1,9 +1,9 @@
 //! The hosts of the profile `offline`, and the tasks that are lent to them.
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::{Hosts, IfOffline};
 use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy, Overlap};
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 
 use crate::hosts::{host_name, named, task};
 use crate::rng::SimRng;

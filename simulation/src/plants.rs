@@ -6,7 +6,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use escapement_domain::base::planted::Bug;
+use escapement_base::planted::Bug;
 
 /// A bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 
 /// The mix of faults in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Overlap, Retry};
 use escapement_domain::tasks::parameters::Parameter;
-use escapement_domain::tasks::trigger::{AfterCondition, Trigger};
 use escapement_domain::workflows::{Approval, Axis, Call, Step, StepWork};
+use escapement_schedule::calendar::{Calendar, CalendarMode, Window};
+use escapement_schedule::trigger::{AfterCondition, Trigger};
 
 use crate::definitions::{Behaviour, CALENDAR, EVENT, POOL, QUEUE, call};
 use crate::rng::SimRng;
@@ -148,7 +148,7 @@ pub(crate) fn restored_task() -> Definition {
     let mut action = work(200);
     // An undo validates the definition, and the API stores only JSON as a body.
     if let Action::Http(call) = &mut action {
-        call.body = call.body.as_deref().map(escapement_domain::base::json::quoted);
+        call.body = call.body.as_deref().map(escapement_base::json::quoted);
     }
     Definition { name: "restored".into(), ..task(every(1), action, Overlap::Skip) }
 }

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::rate::Rate;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::claims::PerKey;
 use escapement_domain::tasks::definition::{Definition, Retry};
 use escapement_domain::tasks::parameters::Parameter;
-use escapement_domain::tasks::trigger::{IfPast, Trigger};
 use escapement_domain::timers::{DueTime, TimerId};
+use escapement_schedule::trigger::{IfPast, Trigger};
 
 use crate::definitions::{Behaviour, LABEL, QUEUE, call};
 use crate::rng::SimRng;

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
-use escapement_domain::expression::Expression;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::deadline::Deadline;
 use escapement_domain::tasks::action::{Action, Completion, HttpAction};
 use escapement_domain::tasks::definition::{Definition, Delivery, Overlap};
 use escapement_domain::tasks::parameters::Parameter;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::{Trigger, TriggerOptions};
+use escapement_domain::tasks::trigger_options::TriggerOptions;
 use escapement_domain::workflows::{Approval, Axis, Call, Step, StepWork, When};
+use escapement_expression::Expression;
+use escapement_schedule::trigger::Trigger;
 
 use crate::definitions::{
     BLOCKING_MS_MAX, Behaviour, EVENT, FILTER_FIELD, POOL, maybe_add_upstream, overlap, retry,

@@ -19,7 +19,7 @@ mod starts;
 mod test_results;
 mod verdicts;
 
-use escapement_domain::base::planted::Bug;
+use escapement_base::planted::Bug;
 use escapement_simulation::plants::{Plant, Planted};
 use escapement_simulation::profile::Profile;
 use escapement_simulation::run::{RunOptions, run};

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use escapement_base::identifier::TenantId;
 use escapement_cli::context::master_key::MasterKeyOptions;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
@@ -15,15 +16,14 @@ use escapement_client::runtime;
 use escapement_client::screen::Screen;
 use escapement_client::system::RandomBits;
 use escapement_client::table::Sheet;
-use escapement_domain::base::identifier::TenantId;
 use escapement_domain::messages::command::Command;
 use escapement_domain::state::ClusterState;
 use escapement_executor::keep_files_private;
+use escapement_history::event_log::EventLog;
 use escapement_raft::SurvivingDisk;
 use escapement_security::DataKeys;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
 use serde_json::json;
-use escapement_history::event_log::EventLog;
 
 const EXAMPLES: &str = "Examples:
   escapement recover --data /var/lib/escapement/2

@@ -90,10 +90,8 @@ fn every_metric_is_listed() {
         Duration::ZERO,
     );
     let mut table = "\n| name | type | labels | meaning |\n| --- | --- | --- | --- |\n".to_owned();
-    for family in metrics
-        .encode_with_queues(&[], escapement_domain::base::timestamp::Timestamp::MIN)
-        .split("# HELP ")
-        .skip(1)
+    for family in
+        metrics.encode_with_queues(&[], escapement_base::timestamp::Timestamp::MIN).split("# HELP ").skip(1)
     {
         let lines: Vec<&str> = family.lines().collect();
         let meaning = lines[0].split_once(' ').expect("a help").1;

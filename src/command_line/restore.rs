@@ -11,6 +11,7 @@ use escapement_audit::ReplayUntil;
 use escapement_audit::backup::{
     Backup, RestoreError, RestoreExtras, RestoreOptions, RestoreTarget, Restored, restore,
 };
+use escapement_base::identifier::{NodeId, TenantId};
 use escapement_cli::admin::cluster::download::unusable;
 use escapement_cli::context::master_key::MasterKeyOptions;
 use escapement_cli::insight::audit::parse_until;
@@ -20,7 +21,6 @@ use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system::{self, RandomBits};
 use escapement_client::table::{Sheet, Table};
-use escapement_domain::base::identifier::{NodeId, TenantId};
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::state::ClusterState;
 use escapement_executor::keep_files_private;

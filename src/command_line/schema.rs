@@ -6,9 +6,9 @@
 //! Invariant: it accepts every file that `apply` accepts. `tests/task_schema` compares the two.
 
 use clap::Args;
+use escapement_base::enum_names::EnumNames;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
-use escapement_domain::base::enum_names::EnumNames;
 use escapement_domain::starts::hook::Verification;
 use escapement_http::tasks_schema;
 use escapement_service::monitoring::alerts::AlertRule;

@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use clap::Args;
+use escapement_base::identifier::NodeId;
 use escapement_cli::tasks::demo;
 use escapement_client::failure::Failure;
-use escapement_domain::base::identifier::NodeId;
 use escapement_executor::restore_process_defaults;
 use escapement_raft::IdentityError;
 use escapement_security::WrappedKeysError;

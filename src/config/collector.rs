@@ -1,6 +1,6 @@
 //! The trace endpoint: `telemetry.otlp_endpoint`, unless the standard OpenTelemetry variables override it.
 
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_telemetry::TraceOptions;
 use reqwest::Url;
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_domain::placement::configuration::Settings;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::spelling::distance;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::spelling::distance;
 
 /// The configuration cannot be loaded. Do not fall back to another one.
 #[derive(Debug, thiserror::Error)]

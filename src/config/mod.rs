@@ -28,7 +28,7 @@ use std::time::Duration;
 use document::Document;
 pub use email::{EmailConfig, EmailError};
 pub use endpoint::Endpoint;
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_domain::placement::configuration::Settings;
 use escapement_executor::{Cidr, EgressRule, ProcessPolicy, ProcessRules, Route};
 use escapement_formats::duration::parse_with_months;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Component, Path, PathBuf};
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::limits::{LABEL_BYTES_MAX, LABELS_MAX};
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::NodeId;
+use escapement_base::limits::{LABEL_BYTES_MAX, LABELS_MAX};
 use escapement_domain::hosts::Labels;
 use reqwest::Url;
 

@@ -4,16 +4,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use escapement_actors::worker::{default_lease, shortest_lease};
-use escapement_domain::base::limits::{SLOTS_MAX, SPAN_MAX};
-use escapement_domain::encoding::codec::{LAST_RELEASED, VERSION};
+use escapement_base::codec::{LAST_RELEASED, VERSION};
+use escapement_base::limits::{SLOTS_MAX, SPAN_MAX};
 use escapement_executor::{
     Cidr, ContainerRules, EgressRule, EnvDeny, FileRules, ProcessPolicy, ProcessRules, ProcessUsers,
     ProgramUser, Route, Sandbox,
 };
 use escapement_formats::duration::parse_with_months;
+use escapement_history::output::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
 use escapement_store::ArchiveLocation;
 use escapement_telemetry::{LogFormat, check_filter};
-use escapement_history::output::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
 
 use super::document::{Document, Section, without_passwords};
 use super::error::ConfigFieldErrors;

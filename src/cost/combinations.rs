@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use escapement_actors::local_replica::LocalReplica;
+use escapement_base::codec::{Since, VERSION};
+use escapement_base::identifier::{CommandId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_cost::{check_steps, step};
-use escapement_domain::base::identifier::{CommandId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{Since, VERSION};
 use escapement_domain::messages::command::{Client, Command, NewTask, Origin, Request};
 use escapement_domain::messages::record::Hash;
 use escapement_domain::messages::response::{Accepted, CommandResponse};

@@ -1,11 +1,11 @@
 //! The cost of validating request bodies.
 
 use chrono_tz::TZ_VARIANTS;
-use escapement_domain::base::limits::{INPUTS_MAX, POINTER_BYTES_MAX, WORKFLOW_STEPS_MAX};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::schedule::EXPRESSION_BYTES_MAX;
+use escapement_base::limits::{INPUTS_MAX, POINTER_BYTES_MAX, WORKFLOW_STEPS_MAX};
+use escapement_base::timestamp::Timestamp;
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{self, Node, ValidationError};
+use escapement_schedule::EXPRESSION_BYTES_MAX;
 use escapement_service::tasks::schedules::calendar_input;
 use escapement_task_files::tasks::{self, ProgramsOffered, Purpose, ValidatedTask, ValidationContext};
 use serde_json::json;

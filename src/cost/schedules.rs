@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use chrono_tz::TZ_VARIANTS;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX, CALENDARS_PER_TASK_MAX};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX, CALENDARS_PER_TASK_MAX};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::Timetable;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::calendar::{Calendar, CalendarMode};
+use escapement_schedule::trigger::Trigger;
 
 use super::{Budget, Generator, check};
 

@@ -1,13 +1,13 @@
 //! The cost of requests that involve the replicated state: applying tasks, resolving names, linking chains,
 //! and warnings.
 
-use escapement_domain::base::limits::{
+use escapement_base::limits::{
     AWAITED_PER_TASK_MAX, BULK_TASKS_MAX, CHAIN_DEPTH_MAX, CHANGES_PER_COMMAND_MAX, DEFINITION_BYTES_MAX,
 };
 use escapement_domain::tasks::action::{Action, ProcessAction};
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json;
+use escapement_schedule::trigger::Trigger;
 use escapement_security::Role;
 use escapement_service::tasks::batch::TaskChangeError;
 use escapement_service::testing::{TestNode, caller};

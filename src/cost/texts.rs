@@ -1,18 +1,18 @@
 //! The cost of references, JSON, event filters, expressions and inputs.
 
-use escapement_domain::base::json::Json;
-use escapement_domain::base::limits::{
+use escapement_base::json::Json;
+use escapement_base::limits::{
     AWAITED_PER_TASK_MAX, DEFINITION_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, FILTER_VALUE_BYTES_MAX,
     FILTER_VALUES_MAX, INPUTS_MAX, LISTENERS_PER_COMMAND_MAX, RESULT_BYTES_MAX,
 };
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::expression::{EXPRESSION_BYTES_MAX, EXPRESSION_PATHS_MAX, Expression};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::inputs::{InputsError, action_of};
 use escapement_domain::tasks::listening::Listening;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_expression::{EXPRESSION_BYTES_MAX, EXPRESSION_PATHS_MAX, Expression};
 use escapement_formats::json::{self, DEPTH_MAX};
+use escapement_schedule::trigger::Trigger;
 use escapement_security::references;
 
 use super::{BODY_BYTES, Budget, Generator, check, nested};

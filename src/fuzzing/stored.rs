@@ -11,16 +11,16 @@ use std::io::Write as _;
 use std::sync::Arc;
 
 use escapement_audit::backup::{Backup, Manifest};
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::Command;
 use escapement_domain::messages::record::{Hash, Record, digest_of, link_encoded, version_of};
 use escapement_domain::state::ClusterState;
-use escapement_store::{MemoryFiles, MemoryStorage};
 use escapement_history::event_log::{EventLog, pack, unpack};
 use escapement_history::output::{CapturedOutput, LineStream, OutputLine};
 use escapement_history::ports::Files;
+use escapement_store::{MemoryFiles, MemoryStorage};
 
 use self::world::World;
 

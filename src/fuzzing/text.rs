@@ -1,13 +1,13 @@
 //! Fuzz targets for schedules, zone files, JSON, request bodies, references and expressions.
 
 use chrono_tz::Tz;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::expression::Expression;
-use escapement_domain::schedule::{Schedule, ZoneData, describe, looks_like_quartz, once_of};
-use escapement_domain::tasks::trigger::{Dst, Fold, Gap, Syntax, Trigger};
+use escapement_base::identifier::TaskId;
+use escapement_base::json::Json;
+use escapement_base::timestamp::Timestamp;
 use escapement_executor::ProcessRules;
+use escapement_expression::Expression;
+use escapement_schedule::trigger::{Dst, Fold, Gap, Syntax, Trigger};
+use escapement_schedule::{Schedule, ZoneData, describe, looks_like_quartz, once_of};
 use escapement_security::{Reference, is_secret_name};
 use escapement_service::tasks::schedules::calendar_input;
 use escapement_task_files::tasks::{self, ProgramsOffered, Purpose, ValidationContext};

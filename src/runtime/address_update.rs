@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_raft::{Address, Group};
 
 /// How often a node compares its address with the one in the membership.

@@ -6,6 +6,7 @@ use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{Clock, Entropy};
 use escapement_audit::backup::{Contents, Rotation};
 use escapement_executor::Backups;
+use escapement_history::projection::Projections;
 use escapement_security::Vault;
 use escapement_service::Service;
 use escapement_service::admin::cluster::backup::events_of;
@@ -13,7 +14,6 @@ use escapement_service::runs::attempt_files::uploads_for_backup;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use escapement_history::projection::Projections;
 
 /// Lets a task write backups of the cluster on the node that runs it.
 pub(super) fn backups(

@@ -8,6 +8,7 @@ use escapement_actors::pool::Pool;
 use escapement_actors::ports::{ArtifactStore, Clock, Entropy, Executor, Executors};
 use escapement_domain::messages::command::WorkerCapabilities;
 use escapement_executor::{Callbacks, ExecutorOptions, Housekeeping, executors};
+use escapement_history::projection::{Projections, Pruned};
 use escapement_node::assembly::NodeEnvironment;
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::{Keys, Vault};
@@ -19,7 +20,6 @@ use escapement_service::tasks::secrets::service::secret_source;
 use escapement_service::workers::id_tokens::id_token_source;
 use escapement_telemetry::{Metrics, Spans, TracedExecutor};
 use rustix::process::geteuid;
-use escapement_history::projection::{Projections, Pruned};
 
 use super::backups::backups;
 use super::builtin_guard::BuiltinGuard;

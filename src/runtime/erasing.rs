@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::local_replica::LocalReplica;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::state::Deletion;
+use escapement_history::projection::Projections;
 use escapement_raft::Group;
 use escapement_store::{erase_quarantine, mark_residual_data};
-use escapement_history::projection::Projections;
 
 /// Interval between checks for deleted tenants.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

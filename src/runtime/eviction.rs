@@ -15,8 +15,8 @@ use std::time::Duration;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_agent::{WORKSPACES, disk_usage, paced};
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_executor::{evict, execution_of_directory, is_evicted, run_of_workspace};
 
 use super::host::HOST;

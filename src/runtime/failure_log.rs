@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::messages::event::{Event, SkipReason};
 use escapement_domain::messages::record::Record;
@@ -133,7 +133,7 @@ impl Drop for FailureLog {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::timestamp::Timestamp;
     use tokio::time::{Instant, timeout};
 
     use super::*;

@@ -17,7 +17,7 @@ use escapement_agent::{
     DiskLedger, DiskSupervisors, HostSettings, InputSource, RequestError, TRAVERSABLE, create_directory,
     input_source, sample_host, sweeping_workspaces_on,
 };
-use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_base::identifier::{NodeId, TenantId};
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::hosts::{AgentId, Labels, node_host};
 use escapement_http::Problem;

@@ -138,13 +138,13 @@ mod tests {
     use std::net::TcpListener;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::timestamp::Timestamp;
+    use escapement_security::TokenError;
     use jsonwebtoken::{EncodingKey, Header};
     use parking_lot::Mutex;
     use serde_json::json;
 
     use super::*;
-    use escapement_security::TokenError;
 
     const NOW: Timestamp = Timestamp(1_800_000_000_000);
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::Log as _;
 use escapement_agent::memory_total;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::memory::MemoryRequest;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::hosts::node_host;
 use escapement_domain::state::ClusterState;
 use escapement_node::assembly::Node;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::concurrency;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_executor::Reports;
 use escapement_formats::duration;
 use escapement_service::insight::reports::{Report, ReportQuery};

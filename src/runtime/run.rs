@@ -15,9 +15,10 @@ use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock as _;
 use escapement_agent::allocator;
 use escapement_agent::service_manager::{notify_ready, notify_restarting, notify_stopping};
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::NodeId;
 use escapement_executor::{keep_files_private, raise_open_file_limit};
+use escapement_history::projection::Projections;
 use escapement_http::{OnceLink, ServeError, ServeOptions};
 use escapement_node::assembly::{Node, NodeDependencies};
 use escapement_node::clock::{SystemClock, SystemEntropy};
@@ -38,7 +39,6 @@ use escapement_telemetry::{Metrics, Spans, Tracing, start_logging, trace_executi
 use futures::FutureExt as _;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
-use escapement_history::projection::Projections;
 
 use super::address_update::announce_address;
 use super::artifacts::{ArtifactUpkeep, file_retention, keep_second_copies, open_disk};

@@ -12,8 +12,9 @@ use std::time::Duration;
 use actix_web::web;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock as _;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tenants::shard::Residency;
+use escapement_history::projection::{Projections, ScrubCursor, ScrubStep};
 use escapement_node::assembly::Node;
 use escapement_node::clock::SystemClock;
 use escapement_node::recovery::publish_damage;
@@ -24,7 +25,6 @@ use escapement_store::repair_key_copies;
 use escapement_telemetry::Metrics;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use escapement_history::projection::{Projections, ScrubCursor, ScrubStep};
 
 use crate::config::{Config, ScrubConfig};
 

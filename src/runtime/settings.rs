@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_domain::placement::configuration::Settings;
 use escapement_service::Service;
 use tokio::sync::watch;

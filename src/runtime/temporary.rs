@@ -18,11 +18,11 @@ use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Executors, Finished, OutputChunk, OutputSink,
 };
+use escapement_base::identifier::{ExecutionId, NodeId};
+use escapement_base::timestamp::Timestamp;
 use escapement_cli::runs::trial::{NodeEvent, TemporaryNode};
 use escapement_client::failure::{Failure, with_causes};
 use escapement_client::screen::note;
-use escapement_domain::base::identifier::{ExecutionId, NodeId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_executor::{keep_files_private, raise_open_file_limit, remove_tree};
 use escapement_http::ServeOptions;
 use escapement_node::assembly::{Node, NodeDependencies, NodeEnvironment};

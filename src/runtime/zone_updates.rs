@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use escapement_domain::schedule::{zone_data_source, zone_data_version};
+use escapement_schedule::{zone_data_source, zone_data_version};
 use tokio::runtime::Handle;
 
 use crate::zone_data::ZoneSources;

@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::hosts::AgentReport;
 use escapement_domain::hosts::protocol::{
     AttemptReport, Chunk, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX, Stream, SyncRequest, SyncResponse,

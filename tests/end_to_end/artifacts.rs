@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, Reply, items, text};

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use escapement_history::ports::{Storage as _, Tree};
 use escapement_store::{SledStorage, StorageOptions, keys_from_recorded_master_key};
 use serde_json::Value;
-use escapement_history::ports::{Storage as _, Tree};
 
 use crate::harness::api::{Api, items, text};
 use crate::harness::cluster::Cluster;

@@ -1,6 +1,6 @@
 //! Authentication and authorization: tokens, roles and tenant isolation.
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_security::{Keys, TrustSettings};
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 use std::thread;
 
-use escapement_domain::base::limits::LISTENERS_PER_COMMAND_MAX;
+use escapement_base::limits::LISTENERS_PER_COMMAND_MAX;
 use serde_json::{Value, json};
 
 use crate::harness::api::{Api, Reply, items, text};

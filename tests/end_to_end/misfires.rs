@@ -12,7 +12,7 @@ use crate::harness::wait::{instant_in, millis, until};
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn jitter_is_determined_by_the_task_and_the_occurrence() {
     let mut development = Development::start();
-    let jitter = escapement_domain::base::timestamp::Span::seconds(2);
+    let jitter = escapement_base::timestamp::Span::seconds(2);
     let slow = json!({ "type": "interval", "every": "2s", "anchor": "2026-01-01T00:00:00Z" });
     let create = |number: i32| {
         let fields = json!({ "jitter": "2s", "overlap": "allow" });
@@ -30,9 +30,8 @@ fn jitter_is_determined_by_the_task_and_the_occurrence() {
             executions(&api, task).iter().filter(|one| text(one, "scheduled_at") > restarted).count() >= 2
         });
         for execution in executions(&api, task) {
-            let instant = escapement_domain::base::timestamp::Timestamp(millis(&execution["scheduled_at"]));
-            let chosen =
-                escapement_domain::schedule::jitter_of(task.parse().expect("an id"), instant, jitter);
+            let instant = escapement_base::timestamp::Timestamp(millis(&execution["scheduled_at"]));
+            let chosen = escapement_schedule::jitter_of(task.parse().expect("an id"), instant, jitter);
             let delay = millis(&execution["fired_at"]) - instant.0;
             let chosen = i64::try_from(chosen.0).expect("a small number");
             assert!((0..=2_000).contains(&chosen) && delay >= chosen, "{delay} for {chosen}: {execution}");

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::tenants::shard::ShardStep;
 use escapement_security::Vault;
 use escapement_service::admin::shards::ExportReader;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use escapement_domain::encoding::codec::{LAST_RELEASED, VERSION};
+use escapement_base::codec::{LAST_RELEASED, VERSION};
 use serde_json::{Value, json};
 
 use crate::failover::assert_fires_every_second;
@@ -59,6 +59,8 @@ fn a_rolling_upgrade_misses_no_occurrence_and_adopts_the_new_format_only_at_the_
         cluster.make_leader(id);
         cluster.any().create(&noop(&format!("made meanwhile {id}"), &every_second()));
     }
-    until("every member reads the new format", || adopted(&cluster.any()) == [json!(LAST_RELEASED), json!(VERSION)]);
+    until("every member reads the new format", || {
+        adopted(&cluster.any()) == [json!(LAST_RELEASED), json!(VERSION)]
+    });
     assert_fires_every_second(&cluster.any(), &task);
 }

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_simulation::profile::RECOVERY_MS;
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! Tests of the checker itself: tampered evidence must fail, or no verdict in this suite means anything.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::tasks::definition::Definition;
 use escapement_simulation::evidence::{ClientRequest, ClientResponse, Operation, OperationOutcome};
 use escapement_simulation::profile::{LATENESS_WITH_QUORUM_MS, RECOVERY_MS};

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::TaskId;
 use escapement_service::tasks::view::TaskState;
 use escapement_simulation::evidence::{
     ClientRequest, ClientResponse, Missing, ObservedTask, OperationOutcome,

@@ -10,19 +10,19 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use escapement_audit::{Archive, ReplayOptions, ReplayUntil, replay};
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Holder;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::state::ClusterState;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_history::event_log::merged;
+use escapement_schedule::trigger::Trigger;
 use escapement_simulation::evidence::{
     Attempt, ClientResponse, Counts, Ended, Evidence, Operation, OperationOutcome,
 };
 use escapement_simulation::invariants;
 use escapement_simulation::profile::{Profile, Settings};
-use escapement_history::event_log::merged;
 
 use crate::harness::notice::notice;
 use crate::harness::program::escapement;

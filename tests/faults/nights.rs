@@ -2,7 +2,7 @@
 //!
 //! libfaketime sets the program's wall clock to a few seconds before the moment under test.
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::campaign::skip;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::local_replica::LocalReplica;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::base::wheel::Wheel;
+use escapement_base::timestamp::Timestamp;
+use escapement_base::wheel::Wheel;
 use escapement_domain::messages::command::Command;
+use escapement_history::projection::Projections;
 use escapement_store::{MemoryFiles, MemoryStorage};
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
-use escapement_history::projection::Projections;
 
 use super::counted;
 use super::world::World;

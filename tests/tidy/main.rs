@@ -314,16 +314,13 @@ fn only_one_module_looks_for_braces() {
     let mut violations = Vec::new();
     for (name, text) in sources() {
         // The fuzz targets have a simple scanner of their own, to compare with.
-        if name.contains("tests")
-            || name.starts_with("src/fuzzing")
-            || name == "crates/base/src/braces.rs"
-        {
+        if name.contains("tests") || name.starts_with("src/fuzzing") || name == "crates/base/src/braces.rs" {
             continue;
         }
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         violations.extend(patterns.iter().filter(|it| code.contains(*it)).map(|it| format!("{name}: {it}")));
     }
-    assert_no_violations(&violations, "looks for braces: use `escapement_domain::base::braces`");
+    assert_no_violations(&violations, "looks for braces: use `escapement_base::braces`");
 }
 
 /// The compiler checks programs against a node's `ProcessRules`, and thus needs the types of its fields.

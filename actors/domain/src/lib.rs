@@ -43,5 +43,3 @@ pub mod tasks;
 pub mod tenants;
 pub mod timers;
 pub mod workflows;
-
-pub use {escapement_base as base, escapement_expression as expression, escapement_schedule as schedule};

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{CommandId, TaskId};
-use escapement_domain::base::limits::{CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_base::codec::{Since, VERSION};
+use escapement_base::identifier::{CommandId, TaskId};
+use escapement_base::limits::{CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{Client, Command, Due, NewTask, Origin, Request};
 use escapement_domain::messages::response::Accepted;
 use escapement_domain::state::ClusterState;
@@ -16,7 +16,7 @@ use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
+use escapement_schedule::trigger::{Dst, Syntax, Trigger};
 
 const TASKS: usize = 50_000;
 /// Includes the response kept for an hour for deduplication, and allocator overhead.

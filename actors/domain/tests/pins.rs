@@ -1,6 +1,6 @@
 //! The bytes of the public types that are stored, or sent to agents.
 
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
 use escapement_domain::hosts::AgentEnd;
 use escapement_domain::hosts::borrowed::Borrowed;
 use escapement_domain::hosts::protocol::{Order, SyncRequest, SyncResponse};

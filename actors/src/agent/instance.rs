@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::limits::LABEL_BYTES_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::limits::LABEL_BYTES_MAX;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::instance::{Instance, InstanceReport};
 
 use super::ports::Supervisors;

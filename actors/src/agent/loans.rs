@@ -8,12 +8,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::planted::Bug;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::codec;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec;
 use escapement_domain::hosts::AgentReport;
 use escapement_domain::hosts::borrowed::Borrowed;
 use escapement_domain::hosts::instance::{InstanceReport, LENT_STARTS_MAX, LentStarts, RESPONSE_TIMEOUT};

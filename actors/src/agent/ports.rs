@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::AgentEnd;
 use escapement_domain::hosts::protocol::{
     AttemptId, Chunk, EncodedOrder, Position, SyncRequest, SyncResponse,

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
-use escapement_domain::base::planted::Bug;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::failure::{Failure, FailureClass};
 use escapement_domain::hosts::instance::{KILL_TIMEOUT, Standing};
 use escapement_domain::hosts::protocol::{

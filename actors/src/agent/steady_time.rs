@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::planted::Bug;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::loan::CLOCK_ERROR_MAX;
 
 /// A smaller change of the wall clock is an adjustment, in ms.

@@ -8,7 +8,7 @@ use actix::fut::wrap_future;
 use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, MessageResult, SpawnHandle, StreamHandler,
 };
-use escapement_domain::base::identifier::{ExecutionId, Incarnation, TenantId};
+use escapement_base::identifier::{ExecutionId, Incarnation, TenantId};
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::executions::state::Holder;
 use escapement_domain::messages::command::{AttemptOutcome, AttemptResult, Report};

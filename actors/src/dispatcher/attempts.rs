@@ -5,15 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::failure::{Failure, FailureClass};
 use escapement_domain::messages::command::{AttemptOutcome, AttemptResult};
 
+use super::outbox::outcome_of;
 use crate::attempt::AttemptHandle;
 use crate::ports::{AttemptEnd, Finished, Observer, OutputChunk, OutputSink, OutputStream};
-
-use super::outbox::outcome_of;
 
 /// A running attempt.
 pub(super) struct Running {

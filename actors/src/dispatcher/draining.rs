@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use actix::{Context, Handler, Message};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::placement::Condition;
 use tokio::sync::oneshot;
 

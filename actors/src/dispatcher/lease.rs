@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use escapement_domain::base::planted::Bug;
+use escapement_base::planted::Bug;
 
 /// Maximum renewals remembered while the state lags behind them. Forgetting one can only delay a start.
 const PENDING_RENEWALS_MAX: usize = 16;

@@ -22,7 +22,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::{Incarnation, NodeId};
+use escapement_base::identifier::{Incarnation, NodeId};
 use escapement_domain::messages::command::WorkerCapabilities;
 use futures::FutureExt;
 use futures::future::BoxFuture;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
+use escapement_base::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
 use escapement_domain::dependencies::rules::chains::AttemptValues;
 use escapement_domain::executions::failure::{Failure, FailureClass};
 use escapement_domain::executions::state::Execution;

@@ -4,9 +4,9 @@
 
 use std::collections::VecDeque;
 
-use escapement_domain::base::identifier::{Incarnation, NodeId};
-use escapement_domain::base::json::{Alteration, Json};
-use escapement_domain::base::limits::{
+use escapement_base::identifier::{Incarnation, NodeId};
+use escapement_base::json::{Alteration, Json};
+use escapement_base::limits::{
     COMMAND_BYTES_MAX, ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, RESULTS_PER_COMMAND_MAX,
     STEP_RESULTS_BYTES_MAX,
 };
@@ -173,9 +173,9 @@ fn truncate(text: &str, limit: usize) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::{ExecutionId, TenantId};
-    use escapement_domain::base::limits::RESULT_BYTES_MAX;
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::identifier::{ExecutionId, TenantId};
+    use escapement_base::limits::RESULT_BYTES_MAX;
+    use escapement_base::timestamp::Timestamp;
 
     use super::*;
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 

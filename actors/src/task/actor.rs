@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use actix::fut::wrap_future;
 use actix::{Actor, Addr, AsyncContext, Context, Handler, Message};
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::messages::command::{Client, Origin, Request};
 use escapement_domain::messages::response::{CommandResponse, Rejection};
 use escapement_domain::starts::StartRequest;

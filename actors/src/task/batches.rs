@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::FIRES_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::{Stamp, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::FIRES_PER_COMMAND_MAX;
+use escapement_base::timestamp::{Stamp, Timestamp};
 use escapement_domain::messages::command::{Client, Command, Origin, Request, TaskChange, TaskChanges};
 use escapement_domain::messages::response::{CommandResponse, Rejection};
 use escapement_domain::state::ClusterState;

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::CommandId;
-use escapement_domain::base::limits::CREATES_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::CommandId;
+use escapement_base::limits::CREATES_PER_COMMAND_MAX;
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::command::{Client, Origin, Request};
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::messages::response::{Accepted, CommandResponse};

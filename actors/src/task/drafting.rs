@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::DEFINITION_BYTES_MAX;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::DEFINITION_BYTES_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::{NewTask, Request};
-use escapement_domain::schedule::ScheduleError;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::scheduling_rules::{SchedulingRules, Timing};
 use escapement_domain::tasks::sealed::Sealed;
+use escapement_schedule::ScheduleError;
 
 use crate::intent::{Draft, SubmitError};
 

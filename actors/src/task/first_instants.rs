@@ -4,16 +4,16 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::{NewTask, Origin, Request, TaskChange};
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::clock_skew::InstantRange;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::scheduling_rules::{SchedulingRules, Timing};
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tasks::state::Task;
+use escapement_schedule::calendar::Calendar;
 
 /// What the state knows about a task that is created or changed.
 pub(crate) struct Known {
@@ -101,10 +101,10 @@ pub(crate) fn plan(
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::timestamp::Span;
+    use escapement_base::timestamp::Span;
     use escapement_domain::tasks::action::{Action, Operation};
     use escapement_domain::tasks::definition::Definition;
-    use escapement_domain::tasks::trigger::{IfPast, Trigger};
+    use escapement_schedule::trigger::{IfPast, Trigger};
 
     use super::*;
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::plan::Timetable;

@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::limits::{
+use escapement_base::codec;
+use escapement_base::limits::{
     CHANGES_PER_COMMAND_MAX, COMMAND_BYTES_MAX, CREATES_PER_COMMAND_MAX, DEFINITION_BYTES_MAX,
 };
-use escapement_domain::encoding::codec;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::{COMMAND_BYTES_MAX, FIRES_PER_COMMAND_MAX};
-use escapement_domain::base::timestamp::{Stamp, Timestamp};
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::{COMMAND_BYTES_MAX, FIRES_PER_COMMAND_MAX};
+use escapement_base::timestamp::{Stamp, Timestamp};
 use escapement_domain::messages::command::{Client, Command, Origin, Request, TaskChange};
 use escapement_domain::messages::response::{CommandResponse, Rejection};
 use escapement_domain::starts::StartRequest;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use actix::dev::SendError;
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, Addr, AsyncContext, Context, Handler, Message};
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::messages::response::CommandResponse;
 use tokio::sync::oneshot;
 

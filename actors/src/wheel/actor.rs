@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, SpawnHandle, StreamHandler};
-use escapement_domain::base::limits::WAITS_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::limits::WAITS_PER_COMMAND_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{Command, Origin, Request};
 use escapement_domain::messages::event::{CorrectionEvent, Event};
 use escapement_domain::messages::record::Record;

@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::limits::BREAKERS_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::BREAKERS_PER_COMMAND_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::{Event, PlacementEvent};
 use escapement_domain::messages::record::Record;
 use escapement_domain::placement::BreakerState;

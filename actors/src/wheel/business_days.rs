@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::limits::REPLANS_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::limits::REPLANS_PER_COMMAND_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{Replanned, Request};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

@@ -2,8 +2,8 @@
 //!
 //! A search for such deadlines follows each change of the state, and the time at which the last search expects one.
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::dependencies::by_date::DateRequest;
 use escapement_domain::messages::command::Request;
 use escapement_domain::state::ClusterState;

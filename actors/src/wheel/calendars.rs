@@ -5,15 +5,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
-use escapement_domain::state::ClusterState;
-use escapement_domain::schedule::CalendarState;
 use escapement_domain::starts::{StartEvent, StartRequest};
+use escapement_domain::state::ClusterState;
+use escapement_schedule::CalendarState;
 
 /// The delay after a proposal that was not recorded, and while the tenant is moving.
 const RETRY_DELAY: Span = Span(500);
@@ -94,10 +94,10 @@ impl CalendarChecks {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::CommandId;
-    use escapement_domain::encoding::codec::{Since, VERSION};
+    use escapement_base::codec::{Since, VERSION};
+    use escapement_base::identifier::CommandId;
     use escapement_domain::messages::command::{Client, Origin};
-    use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
+    use escapement_schedule::calendar::{Calendar, CalendarMode};
 
     use super::*;
     use crate::wheel::VirtualLeader;

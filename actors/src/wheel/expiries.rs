@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::limits::CHANGES_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::limits::CHANGES_PER_COMMAND_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::{Phase, Task};
 

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::planted::Bug;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::{Command, Origin, Request};
 use escapement_domain::monitoring::notification::NotificationRequest;
 use escapement_domain::placement::Condition;

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::limits::NOTIFICATIONS_DUE_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::NOTIFICATIONS_DUE_PER_COMMAND_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::notification::NotificationEvent;

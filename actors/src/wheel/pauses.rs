@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::limits::PAUSES_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::limits::PAUSES_PER_COMMAND_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::{Phase, Task};
 

@@ -5,8 +5,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use escapement_domain::base::limits::FIRES_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::limits::FIRES_PER_COMMAND_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Due;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::plan::{self, Delay, Timetable, TimetableError};

@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::command::{Due, Replanned};
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::state::Task;
+use escapement_schedule::calendar::Calendar;
 
 use super::planning::{OCCURRENCES_PER_TASK_MAX, due_items, guarded};
 use super::timetables::Timetables;

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::limits::REPLANS_PER_COMMAND_MAX;
+use escapement_base::limits::REPLANS_PER_COMMAND_MAX;
 use escapement_domain::messages::command::{Command, Origin, Replanned, Request};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::plan::Timetable;

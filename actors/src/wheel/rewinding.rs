@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::limits::REPLANS_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::limits::REPLANS_PER_COMMAND_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::{Request, SetBack};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::plan::{self, Timetable};

@@ -7,20 +7,19 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::base::wheel::Wheel;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_base::wheel::Wheel;
 use escapement_domain::executions::state::Execution;
 use escapement_domain::executions::waits::Wait;
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::hosts::loan::LoanEvent;
 use escapement_domain::messages::event::{CorrectionEvent, Event};
 use escapement_domain::monitoring::monitor::MonitorEvent;
-use escapement_domain::schedule::jitter_of;
 use escapement_domain::starts::StartEvent;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::{Phase, Task};
+use escapement_schedule::jitter_of;
 
 /// No timer is armed.
 const IDLE: i64 = i64::MIN;

@@ -8,7 +8,7 @@ use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::{Timetable, TimetableError};
 use escapement_domain::tasks::scheduling_rules::Timing;
 use escapement_domain::tasks::state::Task;
-use escapement_domain::tasks::trigger::{IfPast, Trigger};
+use escapement_schedule::trigger::{IfPast, Trigger};
 
 /// Number of cache entries.
 const CACHE_ENTRIES: usize = 1 << 16;

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::limits::{ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::{ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX};
 use escapement_domain::executions::state::Holder;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::Event;

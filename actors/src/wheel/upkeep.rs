@@ -6,12 +6,12 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use escapement_domain::base::limits::{
+use escapement_base::codec::Since;
+use escapement_base::limits::{
     ATTENDANCES_PER_COMMAND_MAX, CLOCK_AHEAD_MAX, COMMAND_WINDOW, IDEMPOTENCY_WINDOW, STAGE_LIFETIME,
     WINDOW_TICK,
 };
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
@@ -224,14 +224,14 @@ impl Upkeep {
 mod tests {
     use std::mem::discriminant;
 
-    use escapement_domain::base::identifier::{CommandId, TaskId};
-    use escapement_domain::base::limits::CREATES_PER_COMMAND_MAX;
+    use escapement_base::identifier::{CommandId, TaskId};
+    use escapement_base::limits::CREATES_PER_COMMAND_MAX;
     use escapement_domain::messages::command::{Client, Command, NewTask, Origin};
     use escapement_domain::tasks::action::{Action, Operation};
     use escapement_domain::tasks::definition::Definition;
     use escapement_domain::tasks::scheduling_rules::SchedulingRules;
     use escapement_domain::tasks::sealed::Sealed;
-    use escapement_domain::tasks::trigger::Trigger;
+    use escapement_schedule::trigger::Trigger;
 
     use super::*;
 

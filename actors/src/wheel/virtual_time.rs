@@ -5,12 +5,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::limits::{
-    COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WAITS_PER_COMMAND_MAX, WINDOW_TICK,
-};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WAITS_PER_COMMAND_MAX, WINDOW_TICK};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::hosts::AgentRequest;
 use escapement_domain::hosts::instance::{InstanceRequest, STALLS_PER_COMMAND_MAX};
 use escapement_domain::messages::command::{Command, Origin, Request};

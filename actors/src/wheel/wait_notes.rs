@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, ResponseFuture, StreamHandler};
-use escapement_domain::base::limits::LEASE_ENDS_PER_COMMAND_MAX;
-use escapement_domain::base::planted::Bug;
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::limits::LEASE_ENDS_PER_COMMAND_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::AgentRequest;
 use escapement_domain::messages::command::{Command, Origin, Request};
 use escapement_domain::messages::response::{Accepted, Rejection};

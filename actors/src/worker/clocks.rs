@@ -12,9 +12,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::planted::Bug;
-use escapement_domain::base::timestamp::{LogTime, Stamp, Timestamp};
+use escapement_base::identifier::NodeId;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{LogTime, Stamp, Timestamp};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

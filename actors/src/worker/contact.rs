@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Execution;
 use escapement_domain::hosts::instance::{
     Acceptance, InstanceRequest, Instances, RESPONSE_TIMEOUT, STALLS_PER_COMMAND_MAX,
@@ -280,7 +280,7 @@ impl Contact {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::TenantId;
+    use escapement_base::identifier::TenantId;
 
     use super::*;
 

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::{Execution, Holder};
 use escapement_domain::messages::command::LeaseEnd;
 use escapement_domain::placement::lease::OVERRUN_MAX;

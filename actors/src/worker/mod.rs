@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::{Incarnation, NodeId};
+use escapement_base::identifier::{Incarnation, NodeId};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use escapement_domain::base::identifier::{Incarnation, NodeId};
+use escapement_base::identifier::{Incarnation, NodeId};
 use escapement_domain::placement::{Condition, Workers};
 
 /// Maximum number of expired workers remembered. The oldest incarnations are dropped first.

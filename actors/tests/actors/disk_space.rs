@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use escapement_actors::intent::{Intent, Submission, SubmitError};
 use escapement_actors::ports::{DiskMonitor, DiskUse, Space};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Accepted;
 use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
-use escapement_domain::base::identifier::{NodeId, TaskId};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::{NodeId, TaskId};
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{AttemptOutcome, Request};
 use escapement_domain::tasks::definition::{Definition, Delivery, Overlap};
@@ -286,7 +286,7 @@ fn an_oversized_error_is_truncated_and_reported() {
         until(|| last_status(&cluster, task) == Some(Status::Failed)).await;
         let lengths: Vec<usize> =
             cluster.shared.requests().iter().flat_map(errors_of).map(|error| error.len()).collect();
-        assert_eq!(lengths, [escapement_domain::base::limits::ERROR_BYTES_MAX]);
+        assert_eq!(lengths, [escapement_base::limits::ERROR_BYTES_MAX]);
     });
 }
 

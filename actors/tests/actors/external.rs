@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Intent};
 use escapement_actors::queue_watch::QueueWatch;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{AttemptOutcome, Request};
 use escapement_domain::messages::response::Accepted;
 use escapement_domain::placement::ConcurrencyLimit;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Overlap, Retry};
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 use futures::FutureExt as _;
 
 use crate::cluster::{TENANT, TestCluster, noop};
@@ -148,7 +148,7 @@ fn an_attempt_times_out_despite_heartbeats() {
         );
         tokio::time::sleep(Duration::from_secs(21)).await;
         assert!(cluster.open().is_empty());
-        let task = cluster.task(escapement_domain::base::identifier::TaskId(7));
+        let task = cluster.task(escapement_base::identifier::TaskId(7));
         assert_eq!(
             task.and_then(|task| task.activity.last_execution).map(|last| last.status),
             Some(Status::TimedOut)
@@ -200,7 +200,7 @@ fn a_heartbeat_response_reports_cancellation() {
     play(async {
         let cluster = waiting(1, Span::hours(1)).await;
         let held = lease(&cluster, 1).await[0];
-        let task = escapement_domain::base::identifier::TaskId(7);
+        let task = escapement_base::identifier::TaskId(7);
         cluster
             .submit(1, Intent::OfTask(task, Request::CancelExecution { execution: held.0 }))
             .await

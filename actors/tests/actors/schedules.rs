@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use escapement_actors::intent::{Intent, SubmitError};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::command::{Command, NewTask, OccurrenceOverride, Origin, Request};
 use escapement_domain::messages::response::Accepted;
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy, Overlap};
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
+use escapement_schedule::calendar::{Calendar, CalendarMode};
 
 use crate::cluster::{TestCluster, at, every, noop};
 use crate::stage::{BEGIN, play, until};

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::command::Request;
 use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy, Overlap, Retry};
 use escapement_domain::tasks::state::Phase;
-
 use parking_lot::Mutex;
 
 use crate::cluster::{AttemptEvent, EndKind, TestCluster, every, noop, scripted};

@@ -6,12 +6,12 @@ use std::time::Duration;
 use escapement_actors::intent::{Draft, Intent, Submission, SubmitError};
 use escapement_actors::ports::Clock as _;
 use escapement_actors::worker::clocks::ClockWatch;
-use escapement_domain::base::identifier::{CommandId, NodeId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{CommandId, NodeId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{Client, Idempotency, OccurrenceOverride, Request};
 use escapement_domain::messages::response::{Accepted, CommandResponse, Rejection};
 use escapement_domain::tasks::definition::{Definition, Overlap};
-use escapement_domain::tasks::trigger::{Dst, IfPast, Syntax, Trigger};
+use escapement_schedule::trigger::{Dst, IfPast, Syntax, Trigger};
 
 use crate::cluster::{TestCluster, at, every, noop, once};
 use crate::stage::{play, until};

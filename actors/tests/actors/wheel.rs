@@ -5,15 +5,15 @@ use std::time::Duration;
 use escapement_actors::intent::{Draft, Intent};
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
 use escapement_actors::task::parts;
-use escapement_domain::base::identifier::{NodeId, TaskId};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::{NodeId, TaskId};
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{Command, NewTask, Origin, Request};
 use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy, Overlap, Retry};
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tasks::state::Phase;
-use escapement_domain::tasks::trigger::{IfPast, Trigger};
+use escapement_schedule::trigger::{IfPast, Trigger};
 
 use crate::cluster::{EndKind, TestCluster, at, every, noop, once, scripted};
 use crate::stage::{BEGIN, play, until};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use escapement_actors::intent::{Renewal, Renewed};
-use escapement_domain::base::identifier::{Incarnation, NodeId};
+use escapement_base::identifier::{Incarnation, NodeId};
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{Programs, Request, WorkerCapabilities};
 use escapement_domain::messages::response::Rejection;
@@ -177,7 +177,7 @@ fn when_a_lease_runs_out_an_at_most_once_execution_is_lost() {
     play(async {
         let cluster = TestCluster::new(3, &[2]);
         cut_off(&cluster, Definition { delivery: Delivery::AtMostOnce, ..scripted(once(10)) }).await;
-        let task = escapement_domain::base::identifier::TaskId(7);
+        let task = escapement_base::identifier::TaskId(7);
         until(|| cluster.task(task).is_some_and(|task| task.activity.last_execution.is_some())).await;
         let status = cluster.task(task).and_then(|task| task.activity.last_execution).map(|last| last.status);
         assert_eq!(status, Some(Status::Lost));

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::ports::{Clock as _, Entropy as _};
+use escapement_base::codec;
 use escapement_client::connection::is_loopback;
 use escapement_client::failure::{Failure, with_causes};
 use escapement_client::members::{KnownMembers, MEMBERS_HEADER};
 use escapement_client::problem::{self, Subcode};
 use escapement_client::release::ReleaseCheck;
-use escapement_domain::encoding::codec;
 use escapement_domain::hosts::protocol::{MESSAGE_BYTES_MAX, SyncRequest, SyncResponse};
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::agent_credentials::AgentKey;

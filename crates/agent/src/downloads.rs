@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use escapement_base::identifier::ExecutionId;
 use escapement_client::failure::with_causes;
-use escapement_domain::base::identifier::ExecutionId;
 use escapement_executor::InputArtifact;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};

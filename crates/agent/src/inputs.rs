@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactWriter, AttemptOrder};
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::hosts::protocol::AttemptId;
 use escapement_executor::{ArtifactExchange, InputArtifact, retry_input};
 use futures::StreamExt as _;

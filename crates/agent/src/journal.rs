@@ -14,7 +14,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
 use escapement_domain::hosts::AgentEnd;
 use escapement_domain::hosts::protocol::{AttemptId, MESSAGE_BYTES_MAX};
 use escapement_security::write_secret;

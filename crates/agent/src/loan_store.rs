@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use escapement_actors::agent::LoanStore;
 use escapement_actors::ports::Clock as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_node::clock::SystemClock;
 use escapement_security::write_secret;
 

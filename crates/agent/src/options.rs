@@ -7,17 +7,17 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use escapement_actors::agent::USERS_FACT;
+use escapement_base::limits::{LABEL_BYTES_MAX, SLOTS_MAX};
 use escapement_client::connection::{ConnectionOptions, parse_address};
 use escapement_client::failure::Failure;
-use escapement_domain::base::limits::{LABEL_BYTES_MAX, SLOTS_MAX};
 use escapement_domain::hosts::{AgentReport, KUBERNETES_FACT};
 use escapement_executor::{
     Cidr, ContainerRules, EnvDeny, FileRules, ProcessPolicy, ProcessRules, ProgramUser, Route, Sandbox,
 };
 use escapement_formats::text;
+use escapement_history::output::OUTPUT_BYTES_MAX;
 use reqwest::Url;
 use serde::Deserialize;
-use escapement_history::output::OUTPUT_BYTES_MAX;
 
 use super::kubernetes::KubernetesSettings;
 use super::settings::HostSettings;

@@ -5,7 +5,7 @@
 use std::io;
 
 use escapement_actors::ports::{AttemptEnd, Clock as _};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::protocol::AttemptId;
 use escapement_domain::hosts::{AgentEnd, reboot};
 use escapement_domain::messages::command::AttemptResult;

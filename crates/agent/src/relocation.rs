@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::Clock as _;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::AgentEnd;
 use escapement_domain::hosts::protocol::AttemptId;
 use escapement_domain::messages::command::AttemptOutcome;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use escapement_actors::agent::{AgentDependencies, LoanStore as _, Supervisors};
 use escapement_actors::concurrency;
+use escapement_base::identifier::NodeId;
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
-use escapement_domain::base::identifier::NodeId;
 use escapement_domain::hosts::AgentReport;
 use escapement_executor::{
     Callbacks, EgressRule, HttpExecutor, LauncherCommand, ProcessExecutor, keep_files_private,

@@ -1,6 +1,6 @@
 //! What a host lets its attempts do, and what it reports about itself.
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_domain::hosts::{AgentReport, SCRIPTS_FACT};
 use escapement_domain::messages::command::WorkerCapabilities;
 use escapement_executor::{NO_SANDBOX_FACT, ProcessRules, Route};

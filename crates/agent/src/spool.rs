@@ -9,8 +9,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::{ArtifactWriter, Clock as _, OutputChunk, OutputSink, OutputStream};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::protocol::{Chunk, Stream, UPLOAD_BYTES_MAX};
 use escapement_node::clock::SystemClock;
 use futures::future::BoxFuture;

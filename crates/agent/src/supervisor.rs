@@ -20,11 +20,11 @@ use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink as _,
     OutputStream,
 };
+use escapement_base::codec;
+use escapement_base::identifier::{NodeId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_client::failure::with_causes;
-use escapement_domain::base::identifier::{NodeId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::dependencies::rules::chains::AttemptValues;
-use escapement_domain::encoding::codec;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::hosts::AgentEnd;
 use escapement_domain::hosts::protocol::{AttemptId, MESSAGE_BYTES_MAX, Order};

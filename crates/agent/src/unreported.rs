@@ -8,7 +8,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
 
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
 use escapement_domain::hosts::AgentEnd;
 use escapement_domain::hosts::protocol::MESSAGE_BYTES_MAX;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::Clock as _;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_domain::hosts::protocol::{SyncRequest, SyncResponse, WORKSPACES_MAX};
 use escapement_executor::{WORKSPACES_FACT, remove_tree, run_of_workspace};
 use escapement_node::clock::SystemClock;

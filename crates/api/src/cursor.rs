@@ -4,9 +4,9 @@
 //! list, tenant or filter is rejected instead of misread. This guards against mistakes, not forgery: a forged
 //! cursor can only name a position in a list that its holder may read anyway.
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_responses::List;
 use sha2::{Digest as _, Sha256};
 

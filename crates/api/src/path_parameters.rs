@@ -5,7 +5,7 @@
 use std::str::FromStr;
 
 use actix_web::HttpRequest;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 
 use super::problem::Problem;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::limits::CALL_DEPTH_MAX;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::limits::CALL_DEPTH_MAX;
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::Event;

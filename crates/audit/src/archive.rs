@@ -11,20 +11,20 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::{ChainHead, Hash};
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tenants::shard::{ShardFact, original_of};
-use escapement_security::DataKeys;
-use escapement_store::{
-    ArchiveLocation, DiskFiles, OpenError, SledStorage, StorageOptions, keys_from_recorded_master_key,
-};
 use escapement_history::event_log::{EventLog, StoredBase};
 use escapement_history::persistence::{Failure, HashChainError};
 use escapement_history::ports::{Files, Storage};
 use escapement_history::projection::checkpoints;
+use escapement_security::DataKeys;
+use escapement_store::{
+    ArchiveLocation, DiskFiles, OpenError, SledStorage, StorageOptions, keys_from_recorded_master_key,
+};
 
 use super::fires::ReconciliationError;
 use super::interruption;

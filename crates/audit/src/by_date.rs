@@ -1,6 +1,6 @@
 //! The JSON of events about dates.
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_domain::dependencies::by_date::{Answer, DateEvent};
 use serde_json::{Value, json};
 

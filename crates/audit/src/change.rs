@@ -1,6 +1,6 @@
 //! Renders the events about changes and waits. An earlier value is not shown, because it may have credentials.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::executions::test_exemption::ExemptionChange;
 use escapement_domain::placement::{WaitNote, WaitsFor};
 use escapement_domain::tasks::change::ChangeEvent;

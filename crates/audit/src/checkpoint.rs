@@ -3,7 +3,7 @@
 //! Anyone who can write to a node's disk can forge a whole hash chain. A checkpoint stored elsewhere exposes
 //! that, and the cluster's signature proves that the cluster issued it.
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::tenants::shard::{copy_name, original_of};
 use escapement_formats::json;

@@ -1,9 +1,9 @@
 //! Task definitions and calendars as audit JSON.
 
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_domain::tasks::sealed::Sealed;
+use escapement_schedule::calendar::{Calendar, CalendarMode};
 use serde_json::{Value, json};
 
 pub use escapement_task_files::tasks::definition_json;

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_history::event_log::merged_from;
 
 use super::archive::{Archive, AuditError};

@@ -1,6 +1,6 @@
 //! The JSON of the events of hooks. It never contains their credentials.
 
-use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_domain::starts::hook::HookEvent;
 use serde_json::{Value, json};
 

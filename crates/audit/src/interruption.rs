@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::ChainHead;
 use escapement_history::event_log::{EventLog, merged_from};
 use escapement_history::persistence::HashChainError;

@@ -1,7 +1,7 @@
 //! Monitor events as readable JSON.
 
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::CommandId;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::CommandId;
 use escapement_domain::monitoring::monitor::MonitorEvent;
 use serde_json::{Value, json};
 

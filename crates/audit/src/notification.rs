@@ -1,6 +1,6 @@
 //! Notification events as readable JSON. The delivery channel is not included.
 
-use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_domain::executions::cause::Cause;
 use escapement_domain::monitoring::incident::{IncidentEvent, Log, Subject};
 use escapement_domain::monitoring::notification::{Delivery, NotificationEvent};

@@ -5,13 +5,13 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::{Hash, Record};
 use escapement_domain::tenants::shard::original_of;
+use escapement_history::event_log::{pack, unpack};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
-use escapement_history::event_log::{pack, unpack};
 
 use super::approval::{Decision, Evidence};
 use super::archive::{Archive, AuditError};

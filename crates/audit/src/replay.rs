@@ -2,18 +2,18 @@
 
 use std::io::Write;
 
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::{Hash, Record};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::{Phase, Task};
 use escapement_domain::tenants::shard::original_of;
-use serde_json::{Value, json};
 use escapement_history::event_log::merged;
 use escapement_history::projection::{Until, replay_with};
+use serde_json::{Value, json};
 
 use super::archive::{Archive, AuditError};
 use super::definition::{instant, sealed_definition};

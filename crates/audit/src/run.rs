@@ -1,6 +1,6 @@
 //! Manual changes to chain runs, as readable JSON.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_domain::messages::event::{EndedStep, RunEvent};
 use serde_json::{Value, json};
 

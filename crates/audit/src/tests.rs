@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::local_replica::LocalReplica;
-use escapement_domain::base::identifier::{CommandId, Incarnation, NodeId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{CommandId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{
     AttemptOutcome, AttemptResult, Client, Command, Due, NewTask, Origin, Programs, Report, Request,
     WorkerCapabilities,
@@ -20,13 +20,13 @@ use escapement_domain::tasks::action::{Action, Completion, HttpAction};
 use escapement_domain::tasks::definition::{Definition, Overlap, Retry, WorkKind};
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
-use escapement_store::{DiskFiles, MemoryFiles, MemoryStorage, SledStorage, StorageOptions};
-use serde_json::Value;
 use escapement_history::event_log::{EventLog, put_block};
 use escapement_history::persistence::HashChainErrorKind;
 use escapement_history::ports::{Files, Storage, Tree, Write};
 use escapement_history::projection::{Projections, dump};
+use escapement_schedule::trigger::{Dst, Syntax, Trigger};
+use escapement_store::{DiskFiles, MemoryFiles, MemoryStorage, SledStorage, StorageOptions};
+use serde_json::Value;
 
 use super::*;
 

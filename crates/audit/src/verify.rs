@@ -8,7 +8,7 @@
 //! stop in between. The read models' checkpoints distinguish the two cases. They are written after the
 //! events, so a hash chain that reaches its checkpoint has lost nothing that the node had.
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::{ChainHead, Record};
 use escapement_domain::tenants::shard::ShardFact;

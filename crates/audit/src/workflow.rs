@@ -1,6 +1,6 @@
 //! The events of workflows, and the values that are bound to an execution, as readable JSON.
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_domain::messages::event::Event;
 use escapement_domain::starts::counting::RunKind;
 use escapement_domain::tasks::definition::Definition;

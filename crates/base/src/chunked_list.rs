@@ -59,11 +59,7 @@ impl<T: Clone> ChunkedList<T> {
     }
 
     /// Removes the item at a position, if it is the wanted one.
-    pub fn remove(
-        &mut self,
-        is_before: impl Fn(&T) -> bool,
-        is_wanted: impl Fn(&T) -> bool,
-    ) -> Option<T> {
+    pub fn remove(&mut self, is_before: impl Fn(&T) -> bool, is_wanted: impl Fn(&T) -> bool) -> Option<T> {
         let (index, offset) = self.position(is_before);
         let chunk = self.0.get_mut(index).filter(|chunk| chunk.get(offset).is_some_and(is_wanted))?;
         let chunk = Arc::make_mut(chunk);

@@ -181,10 +181,7 @@ pub fn decode_body<T: DeserializeOwned, const LIMIT: usize>(
 }
 
 /// As [`decode`], from a stream of any length. An error of the stream counts as its end.
-pub fn decode_from<T: DeserializeOwned>(
-    what: &'static str,
-    stream: &mut dyn Read,
-) -> Result<T, CodecError> {
+pub fn decode_from<T: DeserializeOwned>(what: &'static str, stream: &mut dyn Read) -> Result<T, CodecError> {
     let mut version = [0];
     if stream.read_exact(&mut version).is_err() {
         return Err(CodecError::Empty { what });
@@ -211,10 +208,7 @@ fn read<T: DeserializeOwned>(what: &'static str, version: u8, input: Input<'_>) 
 ///
 /// # Errors
 /// [`CodecError`], which names `what`.
-pub fn decode_prefix<'b, T: Deserialize<'b>>(
-    what: &'static str,
-    bytes: &'b [u8],
-) -> Result<T, CodecError> {
+pub fn decode_prefix<'b, T: Deserialize<'b>>(what: &'static str, bytes: &'b [u8]) -> Result<T, CodecError> {
     let (&version, body) = bytes.split_first().ok_or(CodecError::Empty { what })?;
     check_version(what, version)?;
     let read = since::with_version(version, || bincode::serde::borrow_decode_from_slice(body, standard()));

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use proptest::prelude::*;
 use escapement_base::timestamp::Timestamp;
 use escapement_base::wheel::Wheel;
+use proptest::prelude::*;
 
 /// Timers by deadline, then by the order of their insertion.
 #[derive(Default)]

@@ -7,13 +7,13 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use escapement_base::codec;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::{self, RandomBits, Stopwatch};
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec;
 use escapement_domain::hosts::protocol::{
     AttemptId, AttemptReport, MESSAGE_BYTES_MAX, Position, SyncRequest, SyncResponse, WAIT_MAX,
 };

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use escapement_base::timestamp::Timestamp;
 use escapement_client::failure::Failure;
-use escapement_domain::base::timestamp::Timestamp;
 
 use super::fires::{completion_timeout, create_due_together, summarize_fires};
 use super::load::{Load, sleep_until};

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use serde_json::{Value, json};
 
 use super::load::{Load, from_now, sleep_until};

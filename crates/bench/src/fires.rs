@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::failure::Failure;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use super::load::{Fire, Load, from_now, sleep_until};

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use escapement_base::timestamp::Timestamp;
 use escapement_client::failure::Failure;
 use escapement_client::system;
-use escapement_domain::base::timestamp::Timestamp;
 
 use super::fires::{completion_timeout, once, summarize_fires};
 use super::load::{Fire, Load, creation_time, from_now, sleep_until};
@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn a_fire_is_late_until_its_attempt_begins() {
         let at = |begun_at| Fire {
-            task: escapement_domain::base::identifier::TaskId(1),
+            task: escapement_base::identifier::TaskId(1),
             timer: None,
             scheduled_at: Timestamp(1_000),
             fired_at: Timestamp(1_001),

@@ -36,11 +36,11 @@ mod workflows;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use escapement_base::limits::{MATRIX_ITEMS_MAX, SLOTS_MAX};
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_client::runtime;
 use escapement_client::screen::{Screen, note};
-use escapement_domain::base::limits::{MATRIX_ITEMS_MAX, SLOTS_MAX};
 
 use self::limit::HardwareBaseline;
 use self::load::Load;

@@ -5,14 +5,14 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::BULK_TASKS_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Connection;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::BULK_TASKS_MAX;
-use escapement_domain::base::timestamp::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use escapement_base::collecting::CollectTree as _;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Connection;
 use escapement_client::contexts;
 use escapement_client::failure::Failure;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::base::collecting::CollectTree as _;
 use escapement_executor::procfs::{ProcessStat, memory_bytes};
 use escapement_security::{Keys, Role, random_secret, write_secret};
 use reqwest::Url;

@@ -4,10 +4,10 @@
 use std::fs;
 use std::time::Duration;
 
+use escapement_base::timestamp::Timestamp;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::base::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use super::fires::{completion_timeout, summarize_fires};

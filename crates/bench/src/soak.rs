@@ -8,10 +8,10 @@
 use std::fs;
 use std::time::Duration;
 
+use escapement_base::timestamp::Timestamp;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::system::Stopwatch;
-use escapement_domain::base::timestamp::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_responses::tenants::{TenantMove, TenantPhase};
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::system;
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use serde_json::json;
 
 use super::fires::{completion_timeout, once, summarize_fires};

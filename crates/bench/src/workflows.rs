@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::limits::MATRIX_ITEMS_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::system::{self, Stopwatch};
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::limits::MATRIX_ITEMS_MAX;
-use escapement_domain::base::timestamp::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::creates::definition;

@@ -105,7 +105,7 @@ pub enum NodeCommand {
     Ls(task::ListOptions),
     /// Show a task
     #[command(hide = true, alias = "describe")]
-    Get(task::TaskName),
+    Get(crate::context::task_ref::TaskName),
     /// Delete a task
     #[command(hide = true, alias = "delete")]
     Rm(crate::tasks::task_selection::TaskSelection),

@@ -4,10 +4,10 @@ use std::num::{NonZeroU32, NonZeroU64};
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
-use escapement_domain::base::timestamp::Timestamp;
 
 use crate::context::task_ref::TaskName;
 use crate::context::time_input::parse_instant;

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use escapement_domain::base::collecting::SharedSort as _;
+use escapement_base::collecting::SharedSort as _;
 pub use escapement_responses::cluster::MEMBERS_HEADER;
 use escapement_security::write_secret;
 use reqwest::Url;

@@ -6,8 +6,8 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use escapement_actors::ports::Entropy;
-use escapement_domain::base::identifier::CommandId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::CommandId;
+use escapement_base::timestamp::Timestamp;
 
 /// Returns the wall-clock time.
 #[expect(

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use chrono::{DateTime, FixedOffset};
 use chrono_tz::Tz;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::schedule::local_time;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::local_time;
 
 /// The time zone in which a command shows times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

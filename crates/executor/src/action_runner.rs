@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor as _, OutputChunk, OutputSink,
 };
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::limits::RESULT_BYTES_MAX;
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::limits::RESULT_BYTES_MAX;
-use escapement_domain::base::timestamp::Span;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::tasks::action::Action;
 use sha2::{Digest as _, Sha256};

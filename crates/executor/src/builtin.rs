@@ -6,10 +6,10 @@ use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink, OutputStream,
 };
 use escapement_domain::tasks::action::{Action, Operation};
+use escapement_history::output::OUTPUT_BYTES;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
-use escapement_history::output::OUTPUT_BYTES;
 
 use super::failed;
 use super::output::Transcript;
@@ -102,7 +102,7 @@ impl Executor for BuiltinExecutor {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::timestamp::Span;
+    use escapement_base::timestamp::Span;
 
     use super::super::fixtures::{Lines, clock, order};
     use super::*;

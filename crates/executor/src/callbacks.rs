@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder, Clock, Entropy, Finished};
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::messages::command::AttemptOutcome;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptOrder, Clock, Entropy, OutputChunk, OutputSink, OutputStream};
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::limits::RESULT_BYTES_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::limits::RESULT_BYTES_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::action::Action;
 use nix::unistd::{Uid, setfsuid};
 use parking_lot::Mutex;

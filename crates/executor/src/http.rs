@@ -22,24 +22,24 @@ use std::error::Error;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
+use connector::Connector;
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputSink,
 };
-use escapement_domain::base::limits::RETRY_AFTER_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::limits::RETRY_AFTER_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::executions::test_history::{has_results, names_cases};
 use escapement_domain::tasks::action::{Action, Completion, HttpAction};
+use escapement_history::output::OUTPUT_BYTES;
 use escapement_security::reloadable::Reloadable;
 use futures::future::{BoxFuture, Either};
 use hyper::StatusCode;
 use hyper::header::{self, HeaderMap};
+use pool::{Pool, SendFailure};
 use tokio::sync::oneshot;
 use tokio::time::error::Elapsed;
 use tokio_util::sync::CancellationToken;
-use connector::Connector;
-use pool::{Pool, SendFailure};
-use escapement_history::output::OUTPUT_BYTES;
 
 use self::response::Body;
 use super::callbacks::{CallbackGuard, Callbacks};

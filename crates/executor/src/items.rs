@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::limits::{FAILED_ITEMS_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
+use escapement_base::limits::{FAILED_ITEMS_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_formats::json::{self, Node};
 use serde_json::value::RawValue;
 
@@ -91,7 +91,7 @@ pub(crate) fn result_of_stdout(bytes: &[u8], bytes_max: usize) -> Result<String,
 
     let value = match json::parse(bytes) {
         Ok(document) if text.trim_start().starts_with(['{', '[']) => document.compact(),
-        _ => escapement_domain::base::json::quoted(text.trim_end_matches(['\n', '\r'])),
+        _ => escapement_base::json::quoted(text.trim_end_matches(['\n', '\r'])),
     };
     result_of_file(&value, bytes_max)
 }

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use escapement_actors::ports::Entropy;
-use escapement_domain::base::identifier::{ExecutionId, NodeId};
+use escapement_base::identifier::{ExecutionId, NodeId};
 use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;

@@ -56,7 +56,7 @@ pub use container::ContainerRules;
 pub use descriptors::raise_open_file_limit;
 pub use egress::{Cidr, EgressRefused, EgressRule};
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock, Executor, Executors};
-use escapement_domain::base::limits::ERROR_BYTES_MAX;
+use escapement_base::limits::ERROR_BYTES_MAX;
 use escapement_domain::executions::failure::FailureClass;
 pub use escapement_formats::container::{
     ATTEMPT_FILES, check_container_variable, check_image, check_mount_path, is_kubernetes_name,

@@ -23,8 +23,8 @@ use std::sync::Arc;
 
 use automaton::{Automaton, Pattern};
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, Finished};
-use escapement_domain::base::json::{Alteration, Json};
-use escapement_domain::base::limits::STEP_RESULTS_BYTES_MAX;
+use escapement_base::json::{Alteration, Json};
+use escapement_base::limits::STEP_RESULTS_BYTES_MAX;
 use public_start::public_bytes;
 pub(super) use search::{FileSearch, SecretSearch};
 pub(super) use stream::{Ending, MaskedStream};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use escapement_actors::ports::{Clock, OutputChunk, OutputSink, OutputStream};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::progress;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _};

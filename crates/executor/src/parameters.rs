@@ -11,8 +11,8 @@ use escapement_actors::pool::{Lane, Pool};
 use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink, OutputStream,
 };
-use escapement_domain::base::json::Alteration;
-use escapement_domain::base::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_base::json::Alteration;
+use escapement_base::limits::PARAMETER_VALUES_BYTES_MAX;
 use escapement_domain::dependencies::rules::chains::AttemptValues;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::tasks::action::Action;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Finished, OutputSink, OutputStream,
 };
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::tasks::action::{Action, ContainerAction};
 use parking_lot::Mutex;

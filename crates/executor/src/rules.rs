@@ -4,8 +4,8 @@ use escapement_domain::messages::command::Programs;
 use escapement_domain::tasks::action::ProcessLimits;
 use escapement_domain::tasks::script::{Script, may_be_program};
 use escapement_formats::json::shown;
-use serde::{Deserialize, Serialize};
 use escapement_history::output::{OUTPUT_BYTES, OUTPUT_BYTES_MAX};
+use serde::{Deserialize, Serialize};
 
 use super::container::ContainerRules;
 use super::file_rules::FileRules;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use escapement_actors::host_samples::{PROGRAMS_MAX, ProgramSample};
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use parking_lot::Mutex;
 
 use crate::procfs::{children, cpu_ticks, resident_bytes};

@@ -7,8 +7,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::base::json::{Json, quoted};
-use escapement_domain::base::template::as_text;
+use escapement_base::json::{Json, quoted};
+use escapement_base::template::as_text;
 use escapement_domain::tasks::script::{InterpreterSource, Script, may_be_program};
 use escapement_formats::json::{self, Shape, shown};
 

@@ -17,8 +17,8 @@ use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink,
     OutputStream,
 };
-use escapement_domain::base::json::Json;
-use escapement_domain::base::template::{as_text, run_references};
+use escapement_base::json::Json;
+use escapement_base::template::{as_text, run_references};
 use escapement_domain::dependencies::rules::chains::AttemptValues;
 use escapement_domain::executions::artifact;
 use escapement_domain::tasks::action::{Action, Operation};
@@ -27,12 +27,12 @@ use escapement_security::masking::masked_values;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use percent_encoding::percent_decode_str;
+use place::Place;
+use substitution::{Refusal, Substitution};
 use tokio_util::sync::CancellationToken;
 
 use super::failure;
 use super::mask::{Mask, SecretSearch};
-use place::Place;
-use substitution::{Refusal, Substitution};
 pub use values::{ValueReference, value_references};
 
 /// The longest name of a file on Linux.
@@ -260,7 +260,7 @@ impl Executor for SecretInjector {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::json::quoted;
+    use escapement_base::json::quoted;
     use escapement_domain::executions::failure::FailureClass;
     use escapement_domain::tasks::action::{HttpAction, ProcessAction};
 

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::parser::ExpressionError;
 use escapement_base::json::{Json, quoted};
-use escapement_base::{limits, footprint};
+use escapement_base::{footprint, limits};
 
 use self::value::ValueType;
 

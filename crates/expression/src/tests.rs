@@ -1,7 +1,7 @@
 //! Results, errors and explanations. `tests/expressions/compare.py` compares the results with Google's CEL library.
 
-use proptest::prelude::*;
 use escapement_base::codec::{decode, encode};
+use proptest::prelude::*;
 
 use super::*;
 

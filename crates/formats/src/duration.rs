@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 
 use crate::json::shown;
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 use escapement_domain::executions::artifact;
 
 /// A pattern in `artifacts` or `junit`: a relative path with `*`, `?`, `[…]` and `**`.

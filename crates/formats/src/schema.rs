@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use boon::{Compiler, Draft, ErrorKind, SchemaIndex, Schemas, SchemeUrlLoader};
-use escapement_domain::base::json::Json;
-use escapement_domain::base::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_base::json::Json;
+use escapement_base::limits::PARAMETER_VALUES_BYTES_MAX;
 use escapement_domain::tasks::parameter_kinds::{ParameterKind, Upload, ciphertext, passed_artifact};
 use parking_lot::Mutex;
 use regex::RegexBuilder;

@@ -11,17 +11,21 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::dispatcher::{Dispatcher, DispatcherDependencies};
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::pool::Pool;
+use escapement_actors::ports::{ArtifactStore, Clock, Entropy, Executors, Leader, Leadership, Observer};
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
 use escapement_actors::wheel::{WheelDependencies, WheelHandle};
 use escapement_actors::worker::clocks::ClockWatch;
 use escapement_actors::worker::{LEASE, Leases, LeasesDependencies, default_lease};
+use escapement_base::identifier::NodeId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::NodeId;
 use escapement_domain::messages::command::WorkerCapabilities;
-use escapement_domain::schedule::zone_data_version;
 use escapement_executor::{Callbacks, ProcessRules};
+use escapement_history::output::OutputCapture;
+use escapement_history::ports::{Files, Storage};
+use escapement_history::projection::Projections;
 use escapement_raft::{Disk, Formation, Group, Options, StartError, Transport, form};
+use escapement_schedule::zone_data_version;
 use escapement_security::Vault;
 use escapement_service::context::ports::{Configuration, GatewayDependencies};
 use escapement_service::monitoring::notifications::Messenger;
@@ -32,10 +36,6 @@ use futures::future::LocalBoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use escapement_history::output::OutputCapture;
-use escapement_actors::ports::{ArtifactStore, Clock, Entropy, Executors, Leader, Leadership, Observer};
-use escapement_history::ports::{Files, Storage};
-use escapement_history::projection::Projections;
 
 use super::alerter::evaluate_alerts_periodically;
 use super::bulk_operations::advance_while_leading;
@@ -115,7 +115,7 @@ pub struct NodeEnvironment {
     pub pool: Pool,
     /// Observes the actors.
     pub observer: Arc<dyn Observer>,
-    /// The newest version of the [formats](escapement_domain::encoding::codec) that may be written while this node is a
+    /// The newest version of the [formats](escapement_base::codec) that may be written while this node is a
     /// member.
     pub newest_format: u8,
     /// Warnings for the node's operator.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use escapement_domain::base::identifier::{ExecutionId, NodeId};
+use escapement_base::identifier::{ExecutionId, NodeId};
 use escapement_executor::{CallbackMessage, CallbackResponse, Callbacks, LeaseToken};
 use escapement_raft::Transport;
 use escapement_service::context::ports::CallbackRouter;

@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use escapement_actors::ports::{Clock, Entropy};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use futures::future::BoxFuture;
 use rand::Rng;
 use rustix::time::{

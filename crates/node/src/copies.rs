@@ -10,10 +10,10 @@ use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{
     ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore,
 };
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_base::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_history::output::{CapturedOutput, OutputPage, OutputPosition};
 use escapement_service::Outputs;
 use escapement_service::context::ports::{FileCopy, StoredFile};
-use escapement_history::output::{CapturedOutput, OutputPage, OutputPosition};
 
 /// Attempts whose output is requested at once.
 const ATTEMPTS_PER_READ: usize = 128;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::disk_space::{DiskSpaceWatch, Level};
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
 use escapement_raft::{Group, Transport};
 
 use super::peer::{PeerRequest, Reply};

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use escapement_actors::local_replica::LocalReplica;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::Hash;
+use escapement_history::projection::Projections;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use escapement_history::projection::Projections;
 
 /// The head of one hash chain on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,8 +17,8 @@ use escapement_actors::concurrency::join_few;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Leadership;
 use escapement_actors::worker::clocks::ClockWatch;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::encoding::codec::{self, LAST_RELEASED, Since};
+use escapement_base::codec::{self, LAST_RELEASED, Since};
+use escapement_base::identifier::NodeId;
 use escapement_domain::messages::command::{Command, Origin, Request};
 use escapement_domain::state::ClusterState;
 use escapement_raft::{Group, Transport};
@@ -116,9 +116,9 @@ impl FormatNegotiator {
     async fn survey(&self) -> Survey {
         let members = self.group.status().members;
         let others = Vec::from_iter(members.into_keys().map(NodeId).filter(|member| *member != self.node));
-        let queries = others
-            .iter()
-            .map(|member| PeerRequest::Format { since: Since }.send(&*self.transport, *member, QUERY_TIMEOUT));
+        let queries = others.iter().map(|member| {
+            PeerRequest::Format { since: Since }.send(&*self.transport, *member, QUERY_TIMEOUT)
+        });
         let versions = join_few(queries).await.into_iter().map(|reply| match reply {
             Some(Reply::Format { newest, .. }) => Some(newest),
             _ => None,

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use escapement_domain::base::identifier::{NodeId, TenantId};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{NodeId, TenantId};
+use escapement_history::ports::History;
 use escapement_raft::{Group, Transport};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use escapement_history::ports::History;
 
 use super::peer::{PeerRequest, Reply};
 

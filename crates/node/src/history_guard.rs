@@ -11,13 +11,13 @@ use std::time::Duration;
 use escapement_actors::concurrency::join_few;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock;
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
+use escapement_history::projection::Projections;
 use escapement_raft::Transport;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use escapement_history::projection::Projections;
 
 use super::peer::{PeerRequest, Reply};
 
@@ -182,11 +182,11 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use bytes::Bytes;
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::timestamp::Timestamp;
     use escapement_raft::{GroupId, Local, Member, MemoryNetwork, PeerService};
+    use escapement_store::{MemoryFiles, MemoryStorage};
 
     use super::*;
-    use escapement_store::{MemoryFiles, MemoryStorage};
 
     /// A clock that advances one second per read, so that timeouts expire quickly.
     struct FastClock(AtomicU64);

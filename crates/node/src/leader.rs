@@ -9,8 +9,8 @@ use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
 use escapement_actors::ports::{Clock, Leader, Leadership};
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
 use escapement_domain::messages::command::Report;
 use escapement_domain::messages::response::CommandResponse;
 use escapement_raft::limits::APPLICATION_BYTES_MAX;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use escapement_actors::intent::SubmitError;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{Clock, Leadership, Log, Observer};
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::record::version_of;
 use escapement_domain::messages::response::CommandResponse;

@@ -12,12 +12,12 @@ use escapement_actors::concurrency::join_few;
 use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::host_samples::{AgedSamples, HostSample, HostSamples, SampleQuery};
 use escapement_actors::ports::{Clock, OtherDiskUse};
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{NodeId, TenantId};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{NodeId, TenantId};
 use escapement_domain::hosts::{AgentId, node_host};
-use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_raft::{Formation, Group, Transport};
+use escapement_schedule::{zone_data_source, zone_data_version};
 use escapement_security::Vault;
 use escapement_service::context::cluster::{
     Cluster, ClusterError, ClusterStatus, DiskStatus, MemberKeys, NodeStatus,

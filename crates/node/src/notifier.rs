@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use escapement_actors::concurrency;
 use escapement_actors::ports::Leadership;
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_service::Service;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;

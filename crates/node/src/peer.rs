@@ -11,19 +11,19 @@ use escapement_actors::intent::{
     AgentBatch, AgentBatchReply, Heartbeat, HeartbeatResponse, Renewal, Renewed, Submission, SubmitError,
 };
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError, OtherDiskUse};
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::{self, CodecError, Since};
+use escapement_base::codec::{self, CodecError, Since};
+use escapement_base::identifier::{ExecutionId, NodeId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::Report;
 use escapement_domain::messages::response::CommandResponse;
 use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken};
+use escapement_history::output::{OutputBatch, OutputCursor, OutputPosition};
 use escapement_raft::Transport;
 use escapement_raft::limits::FRAME_BYTES_MAX;
 use escapement_service::context::cluster::DiskStatus;
 use escapement_service::context::ports::{FileCopy, StoredFile};
 use escapement_service::context::reservations::Reservation;
 use serde::{Deserialize, Serialize};
-use escapement_history::output::{OutputCursor, OutputBatch, OutputPosition};
 
 use super::membership::WireClusterStatus;
 use crate::divergence::ReportedHead;

@@ -15,13 +15,13 @@ use escapement_actors::task::TaskRouter;
 use escapement_actors::worker::Leases;
 use escapement_domain::messages::command::Report;
 use escapement_domain::messages::response::CommandResponse;
-use escapement_domain::schedule::{zone_data_source, zone_data_version};
 use escapement_executor::Callbacks;
+use escapement_history::projection::Projections;
 use escapement_raft::{Group, NodeId, PeerService};
+use escapement_schedule::{zone_data_source, zone_data_version};
 use escapement_security::Vault;
 use escapement_service::context::cluster::{Cluster, DiskStatus};
 use futures::future::BoxFuture;
-use escapement_history::projection::Projections;
 
 use super::outputs::{NodeOutputs, read_stored};
 use super::peer::{PeerRequest, Reply};

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::{Intent, SubmitError};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::hosts::AgentRequest;
 use escapement_domain::messages::command::Request;
 use escapement_domain::tenants::activity::ActivityKind;

@@ -12,17 +12,17 @@ use std::time::Duration;
 
 use escapement_actors::concurrency::join_few;
 use escapement_actors::local_replica::LocalReplica;
+use escapement_actors::ports::Log as _;
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::encoding::codec::Since;
+use escapement_history::persistence::{DamagedFile, DamagedPart};
+use escapement_history::ports::History;
+use escapement_history::projection::{Projections, Repaired};
 use escapement_raft::{Group, Transport};
 use escapement_service::Service;
 use escapement_telemetry::Metrics;
 use tokio::time::{sleep, timeout};
-use escapement_history::persistence::{DamagedFile, DamagedPart};
-use escapement_history::ports::History;
-use escapement_actors::ports::Log as _;
-use escapement_history::projection::{Projections, Repaired};
 
 use super::assembly::{AssemblyError, Node};
 use super::history::PeerHistory;

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use escapement_actors::ports::{Clock as _, Entropy as _};
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::tenants::activity::ActivityKind;
 use escapement_security::write_secret;
 use escapement_service::Service;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::OutputStore;
 use escapement_actors::wheel::VirtualLeader;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_raft::{Formation, Group, Transport, form};
 use futures::future::{LocalBoxFuture, try_join_all};
 

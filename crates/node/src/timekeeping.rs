@@ -8,9 +8,9 @@ use std::time::Duration;
 use escapement_actors::concurrency::join_few;
 use escapement_actors::ports::{Clock, Leadership};
 use escapement_actors::worker::clocks::ClockWatch;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::schedule::zone_data_version;
+use escapement_base::identifier::NodeId;
 use escapement_raft::{Group, Transport};
+use escapement_schedule::zone_data_version;
 use tokio::sync::watch;
 use tokio::time::timeout;
 

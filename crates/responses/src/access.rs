@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_service::admin::access::input::SecretScope;
 use escapement_service::admin::access::revoked_tokens::RevokedTokenView;
 use escapement_service::admin::access::users::DisabledUserView;

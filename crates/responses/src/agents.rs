@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_domain::hosts::{self as domain, Labels, is_node_host};
 use escapement_domain::messages::command::Programs;
 use escapement_formats::string_enum;

@@ -1,6 +1,6 @@
 //! Response types for alert rules.
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::alert::AlertFinding;
 use escapement_service::monitoring::alerts::evaluation::BacktestFinding;
 use escapement_service::monitoring::alerts::service::AlertView;

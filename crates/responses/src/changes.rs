@@ -1,6 +1,6 @@
 //! Changes of tasks and settings, and the result of undoing one.
 
-use escapement_domain::base::collecting::SharedSort as _;
+use escapement_base::collecting::SharedSort as _;
 use escapement_service::Caller;
 use escapement_service::admin::changes;
 use escapement_service::admin::changes::ChangeService;

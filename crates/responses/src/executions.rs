@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::sparse_box::Sparse as _;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::sparse_box::Sparse as _;
 use escapement_domain::executions::state::{Occurrence, Status as DomainStatus};
 use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_formats::string_enum;
@@ -420,7 +420,7 @@ pub struct Offers {
     pub programs: Option<Vec<String>>,
 }
 
-fn worker_name(node: escapement_domain::base::identifier::NodeId) -> String {
+fn worker_name(node: escapement_base::identifier::NodeId) -> String {
     format!("node-{node}")
 }
 
@@ -643,8 +643,8 @@ impl From<ExternalWorkerView> for Worker {
 }
 
 fn held(
-    execution: escapement_domain::base::identifier::ExecutionId,
-    task: escapement_domain::base::identifier::TaskId,
+    execution: escapement_base::identifier::ExecutionId,
+    task: escapement_base::identifier::TaskId,
 ) -> Held {
     Held { execution_id: execution.to_string(), task_id: task.to_string() }
 }

@@ -1,6 +1,6 @@
 //! Response types for the holds of tasks and the states of enforced calendars.
 
-use escapement_domain::starts::{self, Hold};
+use escapement_domain::starts::Hold;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -52,8 +52,8 @@ pub struct CalendarState {
     pub until: String,
 }
 
-impl From<starts::CalendarState> for CalendarState {
-    fn from(state: starts::CalendarState) -> Self {
+impl From<escapement_schedule::CalendarState> for CalendarState {
+    fn from(state: escapement_schedule::CalendarState) -> Self {
         Self { open: state.is_open, until: state.until.to_string() }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_service::runs::hooks::{DeliveryOutcome, HookView};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,6 +1,6 @@
 //! Response types for notifications.
 
-use escapement_domain::base::enum_names::EnumNames;
+use escapement_base::enum_names::EnumNames;
 use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_domain::monitoring::notification::Delivery;
 use escapement_service::monitoring::notifications::input::{Escalation, TaskScope};
@@ -241,11 +241,7 @@ impl From<NotificationView> for Notification {
                 Delivery::Sent { messages } => (messages, None),
                 Delivery::GivenUp { error, .. } => (0, Some(error.to_string())),
             };
-            LastDelivery {
-                at: escapement_domain::base::timestamp::Timestamp::to_string(&at),
-                messages,
-                error,
-            }
+            LastDelivery { at: escapement_base::timestamp::Timestamp::to_string(&at), messages, error }
         };
         Self {
             name: view.name.to_string(),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use escapement_domain::base::enum_names::EnumNames;
+use escapement_base::enum_names::EnumNames;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A string in JSON that is usually one of the values of `T`.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_service::insight::reports::statistics;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,6 +1,6 @@
 //! Response types for quarantined cases and excluded runs.
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::test_exemption::Exemption;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

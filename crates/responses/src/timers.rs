@@ -1,6 +1,6 @@
 //! Timers in responses.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::timers;
 use escapement_formats::json;
 use serde::{Deserialize, Serialize};

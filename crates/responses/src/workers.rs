@@ -1,6 +1,6 @@
 //! Response types for external workers.
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_service::context::read_models::ExecutionRow;
 use escapement_service::workers::exchange::ReportOutcome;
 use escapement_service::workers::leasing::{Job, LeaseRenewal};

@@ -11,11 +11,11 @@ mod moves;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use chrono_tz::Tz;
-use serde::{Deserialize, Serialize};
 use escapement_base::day::{DAY_MILLIS, Day};
 use escapement_base::enum_names;
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use self::moves::{Move, MoveSearch};
 use super::open_days::OpenDays;

@@ -12,12 +12,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use chrono_tz::Tz;
-use serde::{Deserialize, Serialize};
+use escapement_base::codec::Since;
+use escapement_base::footprint;
 use escapement_base::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX, DAY_NAMES_BYTES_MAX};
 use escapement_base::sparse_box::SparseBox;
 use escapement_base::timestamp::Timestamp;
-use escapement_base::codec::Since;
-use escapement_base::footprint;
+use serde::{Deserialize, Serialize};
 
 use super::civil::{date_of, day_number, weekday_of};
 use super::error::{ScheduleError, ScheduleFieldError};

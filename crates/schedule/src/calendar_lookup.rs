@@ -11,8 +11,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use chrono_tz::Tz;
-use serde::{Deserialize, Serialize};
 use escapement_base::timestamp::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use super::calendar::{Calendar, CalendarMode, Days, weekday_from_monday, zone_or};
 use super::civil::{DAY_SECONDS, date_of, day_number};

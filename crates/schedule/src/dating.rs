@@ -116,8 +116,8 @@ mod tests {
 
     use super::*;
     use crate::calendar::{Calendar, CalendarMode};
-    use crate::{BusinessDays, DateRules, Roll};
     use crate::trigger::{Dst, Fold, Gap, Syntax, Trigger};
+    use crate::{BusinessDays, DateRules, Roll};
 
     fn cron(expression: &str, zone: &str, dst: Dst) -> Trigger {
         Trigger::Cron { expression: expression.into(), timezone: zone.into(), dst, syntax: Syntax::Crontab }

@@ -1,7 +1,7 @@
 //! A time zone as a table. A definition stores it, so that the replicated state can compute dates without time zone data.
 
-use serde::{Deserialize, Serialize};
 use escapement_base::timestamp::Timestamp;
+use serde::{Deserialize, Serialize};
 
 use super::LocalClock;
 use super::zone::Zone;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use escapement_base::day::Day;
-use escapement_base::timestamp::Timestamp;
 use escapement_base::footprint;
+use escapement_base::timestamp::Timestamp;
+use serde::{Deserialize, Serialize};
 
 use super::calendar::{Calendar, CalendarMode};
 use super::calendar_lookup::DaySet;

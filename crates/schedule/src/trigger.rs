@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use escapement_base::codec::Since;
 use escapement_base::enum_names;
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::{Span, Timestamp};
-use escapement_base::codec::Since;
+use serde::{Deserialize, Serialize};
 
 /// The condition under which a task is due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,11 +6,11 @@
 use std::str::FromStr;
 
 use chrono::{DateTime, TimeZone, Utc};
-use proptest::prelude::*;
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::Timestamp;
 use escapement_schedule::Schedule;
 use escapement_schedule::trigger::{Dst, Syntax, Trigger};
+use proptest::prelude::*;
 
 /// Instants that are compared for each expression.
 const COMPARED: usize = 8;

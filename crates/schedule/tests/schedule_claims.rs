@@ -2,8 +2,8 @@
 
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::{Span, Timestamp};
-use escapement_schedule::{OVERDUE_STEPS_MAX, Schedule, ScheduleError};
 use escapement_schedule::trigger::{Dst, Fold, Gap, IfPast, Syntax, Trigger};
+use escapement_schedule::{OVERDUE_STEPS_MAX, Schedule, ScheduleError};
 
 const TASK: TaskId = TaskId(0x0198_7654_3210_7abc_8def_0123_4567_89ab);
 

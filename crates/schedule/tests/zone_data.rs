@@ -8,8 +8,10 @@ use chrono_tz::Tz;
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::Timestamp;
 use escapement_schedule::calendar::{Calendar, CalendarMode};
-use escapement_schedule::{LocalClock, Schedule, ZoneData, adopt, local_time, zone_data_source, zone_data_version};
 use escapement_schedule::trigger::{Dst, Syntax, Trigger};
+use escapement_schedule::{
+    LocalClock, Schedule, ZoneData, adopt, local_time, zone_data_source, zone_data_version,
+};
 
 fn at(text: &str) -> Timestamp {
     Timestamp::parse(text).expect("an instant")

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::braces;
-use escapement_domain::base::json::Json;
-use escapement_domain::base::template::{ValueReference, value_references};
+use escapement_base::braces;
+use escapement_base::json::Json;
+use escapement_base::template::{ValueReference, value_references};
 use escapement_domain::tasks::action::HttpAction;
 use escapement_domain::tasks::parameter_kinds::ParameterKind;
 use escapement_domain::tasks::parameters::Parameter;

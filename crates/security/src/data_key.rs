@@ -14,13 +14,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, io};
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_actors::ports::Entropy;
+use escapement_base::identifier::TenantId;
+use escapement_history::ports::Cipher;
 use hkdf::Hkdf;
 use parking_lot::{Mutex, RwLock};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use sha2::Sha256;
-use escapement_history::ports::Cipher;
-use escapement_actors::ports::Entropy;
 
 use super::wrapped_key::{KeyInfo, KeyStage, WrappedKeys, WrappedKeysError};
 use super::{Vault, random_secret};

@@ -12,7 +12,7 @@ mod words;
 
 use std::ops::Range;
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::parameter_kinds::MASK;
 use escapement_domain::tasks::texts::{Content, Slot, Text, standard_credentials};

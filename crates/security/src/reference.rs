@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 
 /// Characters allowed in a name besides letters and digits.
 const NAME_PUNCTUATION: [char; 3] = ['-', '_', '.'];

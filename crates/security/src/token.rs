@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, KeyLimits};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -5,7 +5,7 @@
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::starts::hook::Verification;
 use ring::hmac;
 use ring::signature::{ED25519, ED25519_PUBLIC_KEY_LEN, UnparsedPublicKey};
@@ -204,7 +204,7 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::encoding::codec::Since;
+    use escapement_base::codec::Since;
     use escapement_domain::messages::record::Hash;
     use ring::signature::{Ed25519KeyPair, KeyPair as _};
 

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use escapement_actors::ports::Entropy;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::tasks::sealed::Sealed;
 
 use super::{Vault, VaultError};

@@ -18,10 +18,10 @@ use escapement_actors::ports::{Clock, Entropy, Leader, Leadership, Log, NoopObse
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
 use escapement_actors::worker::clocks::ClockWatch;
-use escapement_domain::base::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::codec;
+use escapement_base::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::dependencies::by_date::DateRequest;
-use escapement_domain::encoding::codec;
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::messages::command::{
@@ -34,13 +34,13 @@ use escapement_domain::tasks::plan::{self, Delay, Timetable};
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tasks::state::{Phase, Task};
 use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken, ProcessRules};
+use escapement_history::projection::Projections;
 use escapement_security::{Principal, Role, Vault};
 use escapement_store::{MemoryFiles, MemoryStorage};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use escapement_history::projection::Projections;
 
 use self::files::{MemoryArtifacts, OutputsWithArtifacts};
 use super::{Caller, Consistency, Service, ServiceDependencies, ServiceError};

@@ -1,15 +1,15 @@
 //! Guarantees for clients that call the service without HTTP.
 
 use escapement_actors::intent::{Draft, Intent};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{Idempotency, Programs, Request};
 use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::{IfPast, Trigger};
 use escapement_domain::tenants::security::KeyLimits;
 use escapement_formats::json;
+use escapement_schedule::trigger::{IfPast, Trigger};
 use escapement_security::Role;
 use escapement_task_files::tasks::ValidatedTask;
 

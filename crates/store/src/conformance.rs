@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use futures::executor::block_on;
 use escapement_history::ports::{Storage, Tree, Write};
+use futures::executor::block_on;
 
 fn put(tree: Tree, key: &[u8], value: &[u8]) -> Write {
     Write { tree, key: key.to_vec(), value: Some(value.to_vec()) }

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fs, io};
 
+use escapement_history::ports::{Cipher, Tree, Write};
 use escapement_security::DataKeys;
 use parking_lot::{Mutex, RwLock};
-use escapement_history::ports::{Cipher, Tree, Write};
 
 use self::reclaiming::{Reclaiming, replacement_of};
 use super::index::Index;

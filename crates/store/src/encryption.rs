@@ -162,9 +162,9 @@ impl KeyFile {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::TenantId;
-    use escapement_security::testing::{Counting, vault};
+    use escapement_base::identifier::TenantId;
     use escapement_history::ports::Cipher as _;
+    use escapement_security::testing::{Counting, vault};
 
     use super::*;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
-use parking_lot::Mutex;
 use escapement_history::ports::Tree;
+use parking_lot::Mutex;
 
 use super::durability::{sync_directories, sync_step};
 use super::syncer::SyncStep;

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
 
+use escapement_history::ports::{Storage, Tree, Write};
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
-use escapement_history::ports::{Storage, Tree, Write};
 
 type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 

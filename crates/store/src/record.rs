@@ -6,7 +6,7 @@
 
 use std::{fmt, io};
 
-use escapement_domain::base::planted::Bug;
+use escapement_base::planted::Bug;
 use escapement_history::ports::{Cipher, Tree};
 
 /// The first byte of an unencrypted value.

@@ -9,11 +9,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use escapement_boxed::boxed;
+use escapement_history::ports::{Cipher as _, Files, Storage as _, Tree, Write};
+use escapement_history::projection::{encrypt_files, invalidate_output_index, rewrite_base};
 use escapement_raft::DataDirectory;
 use escapement_security::DataKeys;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use escapement_history::ports::{Cipher as _, Files, Storage as _, Tree, Write};
-use escapement_history::projection::{encrypt_files, invalidate_output_index, rewrite_base};
 
 use super::files::encrypt_artifacts;
 use super::recovery::{declare_derived, is_derived};

@@ -9,9 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, Once};
 
+use escapement_history::ports::{Storage, Tree, Write};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
-use escapement_history::ports::{Storage, Tree, Write};
 
 use super::database::Database;
 use super::merger::{MergeTrigger, Merger};

@@ -11,7 +11,7 @@ mod times;
 use std::collections::{BTreeMap, BTreeSet};
 
 use chrono_tz::Tz;
-use escapement_domain::base::limits::{CALENDAR_DAYS_MAX, DAY_NAME_BYTES_MAX, DAY_NAMES_BYTES_MAX};
+use escapement_base::limits::{CALENDAR_DAYS_MAX, DAY_NAME_BYTES_MAX, DAY_NAMES_BYTES_MAX};
 use escapement_domain::monitoring::ledger::Day;
 use escapement_formats::json::{nearest, shown};
 

@@ -1,7 +1,7 @@
 //! Metrics of agents, summed over all tenants. They come from the replicated state, so every node reports the same
 //! values.
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::hosts::Agent;
 use escapement_domain::state::ClusterState;
 use prometheus_client::encoding::EncodeLabelSet;

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::AtomicU64;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::state::ClusterState;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;

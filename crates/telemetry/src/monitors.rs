@@ -1,8 +1,8 @@
 //! Metrics of monitors, summed over all tenants. They come from the replicated state, so every node reports the
 //! same values.
 
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_domain::monitoring::monitor::MonitorState;
 use escapement_domain::state::ClusterState;
 use prometheus_client::encoding::EncodeLabelSet;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_domain::monitoring::rules::notifications::Notifications;
 use prometheus_client::encoding::EncodeLabelSet;

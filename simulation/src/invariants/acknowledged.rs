@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::limits::IDEMPOTENCY_WINDOW;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::limits::IDEMPOTENCY_WINDOW;
 use escapement_domain::messages::event::{Event, PlacementEvent};
 use escapement_domain::messages::record::Record;
 use escapement_domain::placement::ConcurrencyLimit;
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::workflows::WorkflowEvent;
+use escapement_schedule::calendar::Calendar;
 use escapement_service::ServiceError;
 
 use super::effects::{Effects, effects, settles_job, unexpected_effect};

@@ -12,7 +12,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_domain::messages::event::{Event, ReleaseCause};
 use escapement_domain::starts::StartEvent;
 use escapement_domain::tasks::definition::Overlap;

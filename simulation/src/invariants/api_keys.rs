@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::{Event, SkipReason};
 use escapement_domain::messages::record::Record;
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityEvent, Suspension};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::messages::event::Event;
 
 use super::overlap::ran_until;

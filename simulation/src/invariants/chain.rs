@@ -47,8 +47,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
         }
     }
     for (number, tenant) in (0..).zip(evidence.last.tenants()) {
-        let head =
-            heads.get(&escapement_domain::base::identifier::TenantId(number)).copied().unwrap_or_default();
+        let head = heads.get(&escapement_base::identifier::TenantId(number)).copied().unwrap_or_default();
         if head != tenant.head {
             found.push(format!(
                 "the hash chain of {} ends at {}, which differs from the state's head",

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::{CorrectionEvent, Event};
-use escapement_domain::schedule::jitter_of;
 use escapement_domain::tasks::scheduling_rules::{SchedulingRules, Timing};
+use escapement_schedule::jitter_of;
 
 use super::task_history::{Settlement, TaskHistories, TaskHistory};
 use crate::evidence::Evidence;

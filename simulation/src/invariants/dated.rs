@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::json::Json;
+use escapement_base::timestamp::Span;
 use escapement_domain::dependencies::by_date::DateEvent;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::Event;

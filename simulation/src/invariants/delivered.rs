@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::{Distribution, Event, GiveUpCause};
@@ -14,7 +14,7 @@ use escapement_domain::messages::record::Record;
 use escapement_domain::starts::StartEvent;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 
 use super::task_history::TaskHistories;
 use crate::definitions::{FILTER_EXPRESSIONS, FILTER_FIELD};

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::executions::state::{Holder, Occurrence};
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::messages::event::{Event, GiveUpCause, RequeueCause};

@@ -4,9 +4,9 @@
 //! Nothing runs before its jitter has passed either. By the leader's own timestamp this holds to the
 //! millisecond, including jitter if no clock jumps.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::schedule::jitter_of;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Span;
+use escapement_schedule::jitter_of;
 
 use super::task_history::{Settlement, TaskHistories};
 use crate::evidence::{ClientRequest, Evidence, OperationOutcome};

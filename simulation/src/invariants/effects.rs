@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::bulk_operation::{BulkAction, BulkEvent};
 use escapement_domain::executions::state::{CancelCause, Occurrence};
 use escapement_domain::messages::command::OccurrenceOverride;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::executions::state::{Holder, Occurrence};
 use escapement_domain::messages::event::{AttemptEnded, Event, GiveUpCause};

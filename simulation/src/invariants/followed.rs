@@ -11,13 +11,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::messages::event::{Event, RunEvent, SkipReason};
 use escapement_domain::messages::record::Record;
 use escapement_domain::starts::counting::RunRole;
-use escapement_domain::tasks::trigger::{AfterCondition, Trigger};
+use escapement_schedule::trigger::{AfterCondition, Trigger};
 
 use super::run_origins::RunOrigins;
 use super::task_history::TaskHistories;

@@ -1,6 +1,6 @@
 //! The invariant *formatted*: a cluster records nothing before it has adopted the format of the last release, or a newer one.
 
-use escapement_domain::encoding::codec::LAST_RELEASED;
+use escapement_base::codec::LAST_RELEASED;
 use escapement_domain::messages::event::Event;
 
 use super::task_history::TaskHistories;

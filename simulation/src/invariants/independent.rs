@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_domain::executions::state::{CancelCause, Holder, Occurrence};
 use escapement_domain::hosts::instance::InstanceFact;
 use escapement_domain::hosts::{AgentEvent, Hosts, IfOffline, Labels};

@@ -7,21 +7,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, PAUSE_CATCH_UP_MAX};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, PAUSE_CATCH_UP_MAX};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::inputs::StartOptions;
 use escapement_domain::executions::state::{CancelCause, Occurrence, Status};
 use escapement_domain::hosts::IfOffline;
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::messages::event::{Event, GiveUpCause, SkipReason};
 use escapement_domain::messages::record::Record;
-use escapement_domain::schedule::calendar::Calendar;
-use escapement_domain::schedule::jitter_of;
 use escapement_domain::tasks::definition::{MisfirePolicy, Overlap};
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::scheduling_rules::Timing;
-use escapement_domain::tasks::trigger::AfterCondition;
+use escapement_schedule::calendar::Calendar;
+use escapement_schedule::jitter_of;
+use escapement_schedule::trigger::AfterCondition;
 
 use super::independent::has_independent_hosts;
 use super::task_history::TaskHistories;

@@ -1,7 +1,7 @@
 //! No occurrence is settled late without a fault, or much later while a majority is available. A scheduler
 //! that is late for no reason is unpredictable.
 
-use escapement_domain::schedule::jitter_of;
+use escapement_schedule::jitter_of;
 
 use super::task_history::{Settlement, TaskHistories};
 use crate::evidence::Evidence;

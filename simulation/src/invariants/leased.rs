@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Holder;
 use escapement_domain::hosts::AgentEvent;

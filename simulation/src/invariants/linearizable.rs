@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::messages::record::Record;
 use escapement_domain::state::ClusterState;
 use escapement_service::tasks::view::TaskState;

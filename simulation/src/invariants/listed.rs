@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::hosts::RunOn;
 use escapement_domain::messages::event::{Event, PlacementEvent};
 use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::tenants::security::SecurityEvent;
+use escapement_schedule::trigger::Trigger;
 use escapement_service::monitoring::problems::{Problem, ProblemKind};
 
 use super::occurrences::{Truth, Truths, WorkAhead};

@@ -8,13 +8,13 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::event::Event;
-use escapement_domain::schedule::jitter_of;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
+use escapement_schedule::jitter_of;
 
 use super::task_history::{Segment, Settled, Settlement, TaskHistories, TaskHistory};
 use crate::evidence::Evidence;

@@ -8,8 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::{Event, PlacementEvent, SkipReason};
 use escapement_domain::placement::ConcurrencyLimit;

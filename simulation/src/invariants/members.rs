@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_domain::messages::event::Event;
 
 use super::opened_rules::OpenedRules;

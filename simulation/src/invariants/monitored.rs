@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::monitor::{MonitorEvent, MonitorRun, MonitorState, PingKind};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::event::Event;
 

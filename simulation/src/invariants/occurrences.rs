@@ -6,15 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::dependencies::by_date::DateEvent;
 use escapement_domain::executions::state::{CancelCause, Occurrence};
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::messages::event::{CorrectionEvent, Event, SkipReason};
 use escapement_domain::messages::record::Record;
 use escapement_domain::tasks::scheduling_rules::Timing;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 
 use super::task_history::{TaskHistories, TaskHistory};
 use crate::evidence::{Ended, Evidence};

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::hosts::{Hosts, RunOn};
 use escapement_domain::messages::event::Event;
 use escapement_domain::tasks::definition::{Definition, Delivery};
 use escapement_domain::tasks::scheduling_rules::{Requirement, SchedulingRules};
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::workflows::{Step, StepWork};
+use escapement_schedule::trigger::Trigger;
 
 /// Every version of every task.
 #[derive(Default)]

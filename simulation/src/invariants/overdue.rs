@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::{Event, SkipReason};
@@ -130,13 +130,7 @@ impl TaskDeadlines {
             }
             Event::TaskMissed { task, first, last, .. } => {
                 for at in [*first, *last] {
-                    self.expect(
-                        Occurrence::Scheduled(at).execution_id(*task, at),
-                        at,
-                        at,
-                        recorded,
-                        false,
-                    );
+                    self.expect(Occurrence::Scheduled(at).execution_id(*task, at), at, at, recorded, false);
                 }
             }
             Event::TaskReopened { execution, scheduled_at, .. } => {

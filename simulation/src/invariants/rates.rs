@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::json::Json;
-use escapement_domain::base::rate::Rate;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::json::Json;
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::{Event, PlacementEvent};
 use escapement_domain::placement::ConcurrencyLimit;
 use escapement_domain::tasks::claims::Claims;

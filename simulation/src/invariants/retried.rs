@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::hosts::{AgentEvent, IfOffline};
 use escapement_domain::messages::event::{AttemptEnded, Event, GiveUpCause, RequeueCause};

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::hosts::Hosts;
 use escapement_domain::messages::event::{Event, GiveUpCause};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::hosts::instance::TIMEOUT_MARGIN;
 use escapement_domain::hosts::{AgentEvent, IfOffline};
 use escapement_domain::messages::event::{Event, GiveUpCause};

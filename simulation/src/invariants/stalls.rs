@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::messages::event::{Event, RequeueCause, SkipReason};
 use escapement_domain::starts::StartEvent;

@@ -13,9 +13,9 @@ mod work;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::{
     CorrectionEvent, Distribution, Event, PauseCause, PlacementEvent, RequeueCause, SkipReason,
@@ -201,7 +201,7 @@ const ALTERATIONS: [Alteration; 66] = [
             }
             Event::TaskCompleted { task, execution, ended, .. } if started.contains(execution) => {
                 let cause = escapement_domain::messages::event::GiveUpCause::FilterFailed {
-                    since: escapement_domain::encoding::codec::Since,
+                    since: escapement_base::codec::Since,
                 };
                 record.event = Event::TaskFailed {
                     task: *task,

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::{Event, PlacementEvent};
 use escapement_domain::messages::record::Record;
 use escapement_domain::starts::StartEvent;

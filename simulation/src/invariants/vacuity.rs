@@ -1,7 +1,7 @@
 //! Coverage minimums. A run in which nothing happened proves nothing, so it counts only if enough of
 //! everything happened.
 
-use escapement_domain::encoding::codec::VERSION;
+use escapement_base::codec::VERSION;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

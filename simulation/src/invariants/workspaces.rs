@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::state::{Holder, Occurrence};
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::messages::event::Event;

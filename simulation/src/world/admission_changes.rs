@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::placement::{BreakerState, ConcurrencyLimit};
 use escapement_domain::tasks::claims::label;
 use escapement_service::workers::limits::pools::PoolDefinition;

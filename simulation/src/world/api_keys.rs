@@ -7,13 +7,13 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Idempotency;
 use escapement_domain::messages::response::Rejection;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::tenants::security::{ApiKey, KeyLimits};
 use escapement_domain::workflows::{Approval, Step, StepWork};
+use escapement_schedule::trigger::Trigger;
 use escapement_security::{ApiKeyText, CustomRoles, Role};
 use escapement_service::admin::access::api_keys::{ApiKeyInput, OwnedTasks, RotationInput};
 use escapement_service::runs::workflows::approval_input::DecisionInput;

@@ -5,18 +5,19 @@
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
-use escapement_domain::expression::Expression;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Idempotency;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Overlap, Retry};
 use escapement_domain::tasks::parameters::Parameter;
-use escapement_domain::tasks::trigger::{AfterCondition, Dst, Syntax, Trigger, TriggerOptions};
+use escapement_domain::tasks::trigger_options::TriggerOptions;
 use escapement_domain::workflows::{AwaitedEvent, Poll, Step, StepWork, Wait};
+use escapement_expression::Expression;
 use escapement_formats::json;
+use escapement_schedule::trigger::{AfterCondition, Dst, Syntax, Trigger};
 use escapement_service::runs::dates::RerunRequest;
 use escapement_service::runs::workflows::publication_input::Publication;
 use escapement_service::{Caller, Service};

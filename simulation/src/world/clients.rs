@@ -7,8 +7,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::{Hash, Record};

@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_raft::DiskDamage;
 
 use super::World;

@@ -9,8 +9,8 @@
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::{ExecutionId, NodeId};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::{ExecutionId, NodeId};
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::messages::command::{AttemptOutcome, Idempotency};
 use escapement_domain::messages::response::Rejection;

@@ -7,8 +7,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::NodeId;
+use escapement_base::timestamp::Timestamp;
 use escapement_history::ports::Tree;
 
 use super::World;

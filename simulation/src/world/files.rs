@@ -8,9 +8,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_history::ports::{FileJob, Files};
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
-use escapement_history::ports::{FileJob, Files};
 
 use crate::rng::SimRng;
 

@@ -3,13 +3,13 @@
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Overlap, Retry};
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json;
+use escapement_schedule::trigger::Trigger;
 use escapement_service::{Caller, Service, ServiceError};
 
 use super::World;

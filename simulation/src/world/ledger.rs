@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use escapement_actors::local_replica::Applied;
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_domain::messages::record::{Hash, Record};
 use escapement_domain::state::ClusterState;
 

@@ -49,8 +49,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::local_replica::LocalReplica;
-use escapement_domain::base::identifier::{ExecutionId, NodeId};
-use escapement_domain::encoding::codec::VERSION;
+use escapement_base::codec::VERSION;
+use escapement_base::identifier::{ExecutionId, NodeId};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::{Hash, Record};
 use escapement_raft::MemoryNetwork;

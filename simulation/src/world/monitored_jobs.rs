@@ -6,12 +6,12 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Span;
 use escapement_domain::monitoring::monitor::QUEUE;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
+use escapement_schedule::trigger::{Dst, Syntax, Trigger};
 use escapement_service::monitoring::monitors::PingReport;
 use escapement_service::monitoring::monitors::pings::Signal;
 use escapement_service::{Caller, ServiceError};

@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_raft::Formation;
 use escapement_service::context::cluster::ClusterError;
 use escapement_service::{Service, ServiceError};

@@ -3,9 +3,9 @@
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::VERSION;
+use escapement_base::codec::VERSION;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::bulk_operation::BulkAction;
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::messages::event::Event;

@@ -10,10 +10,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_history::ports::{Storage, Tree, Write};
 use escapement_store::{decode_plain_record, encode_plain_record};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use escapement_history::ports::{Storage, Tree, Write};
 
 type Pairs = BTreeMap<(Tree, Vec<u8>), Vec<u8>>;
 

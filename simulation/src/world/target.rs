@@ -10,8 +10,8 @@ use std::time::Duration;
 use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Executor, Finished, OutputChunk, OutputSink, OutputStream,
 };
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;

@@ -3,7 +3,7 @@
 //! A definition's name says what kind of task it is, and many tasks are of one kind. So each request numbers its tasks,
 //! unless it asks for the name of another task on purpose.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::tasks::definition::Definition;
 

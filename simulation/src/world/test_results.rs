@@ -4,7 +4,7 @@
 use escapement_actors::ports::{
     ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter,
 };
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::executions::test_history::RESULTS_PATH;
 use escapement_domain::messages::record::Hash;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::rate::Rate;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::TaskId;
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::placement::ConcurrencyLimit;

@@ -7,12 +7,12 @@
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::encoding::codec::{LAST_RELEASED, VERSION};
+use escapement_base::codec::{LAST_RELEASED, VERSION};
+use escapement_base::identifier::NodeId;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::tasks::definition::{Definition, Overlap, Retry};
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 use tokio::task::spawn_local;
 
 use super::clients::{TENANTS, serve};

@@ -7,20 +7,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::local_replica::LocalReplica;
-use escapement_domain::base::identifier::{NodeId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{NodeId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::{Execution, Occurrence, Stage};
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::hosts::loan::{LoanEvent, LoanFact};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
-use escapement_domain::schedule::jitter_of;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::{PauseTerms, Phase, Task};
-use futures::FutureExt;
 use escapement_history::persistence::Failure;
 use escapement_history::ports::{Storage, Tree};
 use escapement_history::projection::{ExecutionQuery, Projections, RollupCollector, dump};
+use escapement_schedule::jitter_of;
+use futures::FutureExt;
 
 use super::World;
 use super::clients::{TENANTS, caller};

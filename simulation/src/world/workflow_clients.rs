@@ -3,8 +3,8 @@
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Span;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Execution;
 use escapement_domain::messages::event::Event;

@@ -1,6 +1,6 @@
 //! API keys keep their invariants under faults, and the checker finds their planted bugs.
 
-use escapement_domain::base::planted::Bug;
+use escapement_base::planted::Bug;
 use escapement_simulation::invariants::api_keys::judge;
 use escapement_simulation::plants::{Plant, Planted};
 use escapement_simulation::profile::Profile;

@@ -1,6 +1,6 @@
 //! Joins, waits and reruns by date keep their invariants under faults, and the checker finds a planted bug for each.
 
-use escapement_domain::base::planted::Bug;
+use escapement_base::planted::Bug;
 use escapement_simulation::invariants::dated;
 use escapement_simulation::plants::{Plant, Planted};
 use escapement_simulation::profile::Profile;

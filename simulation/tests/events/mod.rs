@@ -1,6 +1,6 @@
 //! The planted bugs that let an event end without a record.
 
-use escapement_domain::base::planted::Bug;
+use escapement_base::planted::Bug;
 use escapement_simulation::plants::Plant;
 use escapement_simulation::profile::Profile;
 

@@ -1,6 +1,6 @@
 //! Monitors keep their invariants under faults, and the checker finds a planted bug for each invariant.
 
-use escapement_domain::base::planted::Bug;
+use escapement_base::planted::Bug;
 use escapement_simulation::evidence::Violation;
 use escapement_simulation::invariants::monitored;
 use escapement_simulation::plants::Planted;

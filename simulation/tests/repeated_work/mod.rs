@@ -1,6 +1,6 @@
 //! The rules for running work again hold for every way to start, and the checker finds a planted bug for each.
 
-use escapement_domain::base::planted::Bug;
+use escapement_base::planted::Bug;
 use escapement_simulation::evidence::Violation;
 use escapement_simulation::invariants::counted::{self, Case, Coverage};
 use escapement_simulation::plants::{Plant, Planted};

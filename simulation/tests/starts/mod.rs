@@ -1,6 +1,6 @@
 //! The planted bugs of the profile `starts`.
 
-use escapement_domain::base::planted::Bug;
+use escapement_base::planted::Bug;
 use escapement_simulation::plants::Plant;
 use escapement_simulation::profile::Profile;
 

@@ -4,8 +4,8 @@
 
 use std::path::Path;
 
+use escapement_base::timestamp::Span;
 use escapement_client::system;
-use escapement_domain::base::timestamp::Span;
 
 use super::{ADMIN_TOKEN_LIFETIME, InitCommand};
 

@@ -1,8 +1,8 @@
 //! Generates `task-fields.md`. Names, types and descriptions come from the JSON Schema of task files. A
 //! default is the value that the real reader gives to a task that omits the field.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::tasks::state::Phase;
 use escapement_executor::ProcessRules;
 use escapement_task_files::tasks::{self, ProgramsOffered, Purpose, TaskDefinition, ValidationContext};

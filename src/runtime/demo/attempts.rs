@@ -13,9 +13,9 @@ use escapement_actors::ports::{
     ArtifactKey, ArtifactStore, ArtifactWriter, AttemptOrder, Entropy as _, Executor as _, Finished,
     OutputChunk, OutputSink, OutputStore, OutputStream,
 };
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::AttemptResult;
 use escapement_domain::tasks::action::Action;
 use escapement_executor::{ArtifactExchange, InputArtifact, LauncherCommand, ProcessExecutor, ProcessRules};

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_actors::dispatcher::order_of;
 use escapement_actors::ports::{Clock as _, Entropy as _};
 use escapement_actors::wheel::VirtualLeader;
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_cli::tasks::demo::definitions;
-use escapement_domain::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{self, Since};
 use escapement_domain::messages::command::{
     AttemptResult, Client, NewTask, Origin, Programs, Report, Request, WorkerCapabilities,
 };

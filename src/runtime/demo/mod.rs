@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use escapement_actors::concurrency;
 use escapement_actors::ports::ArtifactStore;
+use escapement_base::codec;
 use escapement_cli::tasks::demo::{UNSTARTED_FILE, fill};
-use escapement_domain::encoding::codec;
 use escapement_node::simulated_past::SimulatedPast;
 use futures::FutureExt as _;
 

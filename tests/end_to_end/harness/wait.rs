@@ -42,12 +42,12 @@ pub(crate) fn now_ms() -> i64 {
 
 /// The time `ms` milliseconds from now, in the API's format.
 pub(crate) fn instant_in(ms: i64) -> String {
-    escapement_domain::base::timestamp::Timestamp(now_ms() + ms).to_string()
+    escapement_base::timestamp::Timestamp(now_ms() + ms).to_string()
 }
 
 /// Converts a timestamp in a response to Unix milliseconds.
 #[track_caller]
 pub(crate) fn millis(instant: &serde_json::Value) -> i64 {
     let text = instant.as_str().unwrap_or_else(|| panic!("an instant, not {instant}"));
-    escapement_domain::base::timestamp::Timestamp::parse(text).expect("RFC 3339").0
+    escapement_base::timestamp::Timestamp::parse(text).expect("RFC 3339").0
 }

@@ -8,20 +8,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::day::Day;
+use escapement_base::footprint;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::day::Day;
-use crate::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
-use crate::base::timestamp::Timestamp;
 use crate::dependencies::rules::chains::StepOutcome;
-use crate::encoding::codec::Since;
 use crate::executions::state::Occurrence;
 use crate::messages::command::Request;
 use crate::messages::event::Event;
 use crate::messages::response::Rejection;
 use crate::monitoring::ledger::{TaskDays, Verdict};
 use crate::starts::counting::RunRole;
-use crate::state::footprint::footprint;
 use crate::tasks::sealed::Sealed;
 
 /// How long the state remembers the successes of a date, and the joins that have run for it.

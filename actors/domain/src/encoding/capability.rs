@@ -1,4 +1,4 @@
-//! What each [format version](crate::encoding::codec) added: the one table that code consults instead of comparing versions.
+//! What each [format version](escapement_base::codec) added: the one table that code consults instead of comparing versions.
 
 macro_rules! capabilities {
     ($($(#[$description:meta])* $name:ident = $format:literal,)*) => {
@@ -18,7 +18,7 @@ macro_rules! capabilities {
             }
         }
 
-        const _: () = { $(assert!($format <= crate::encoding::codec::VERSION);)* };
+        const _: () = { $(assert!($format <= escapement_base::codec::VERSION);)* };
     };
 }
 
@@ -258,5 +258,5 @@ impl Capability {
 /// Whether a node serves and fires in a format version. It only replays the data of older ones.
 #[must_use]
 pub const fn is_served(format: u8) -> bool {
-    format >= crate::encoding::codec::LAST_RELEASED
+    format >= escapement_base::codec::LAST_RELEASED
 }

@@ -246,7 +246,8 @@ impl<'de, A: VariantAccess<'de>> EnumAccess<'de> for Variant<A> {
 
 #[cfg(test)]
 mod tests {
-    use crate::encoding::codec::{OLDEST, decode, decode_prefix, encode};
+    use escapement_base::codec::{OLDEST, decode, decode_prefix, encode};
+
     use super::*;
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]

@@ -2,5 +2,3 @@
 
 pub mod capability;
 mod later_variants;
-
-pub use escapement_base::codec;

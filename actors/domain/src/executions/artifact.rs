@@ -4,11 +4,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
+use escapement_base::limits::{ARTIFACT_LIST_BYTES_MAX, ARTIFACT_PATH_BYTES_MAX, ARTIFACTS_MAX};
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::NodeId;
-use crate::base::limits::{ARTIFACT_LIST_BYTES_MAX, ARTIFACT_PATH_BYTES_MAX, ARTIFACTS_MAX};
-use crate::encoding::codec::Since;
 use crate::messages::record::Hash;
 
 /// Upper bound on the encoded size of an artifact, without the text of its path.
@@ -112,8 +112,9 @@ pub fn fits(artifacts: &[Artifact]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use escapement_base::codec;
+
     use super::*;
-    use crate::encoding::codec;
 
     #[test]
     fn a_path_cannot_leave_its_directory() {

@@ -13,11 +13,11 @@ use std::fmt;
 use std::mem::discriminant;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{CommandId, ExecutionId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::filter::ExecutionFilter;
 use crate::executions::state::Status;
 use crate::messages::command::{Reopening, Request};

@@ -1,12 +1,13 @@
 //! Decisions about an execution: finish, retry, cancel, or revoke it from a lost worker.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::RETRY_AFTER_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use super::retry::backoff;
 use super::state::{CancelCause, Execution, Grant, Stage};
 use super::waits::Wait;
-use crate::base::limits::RETRY_AFTER_MAX;
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::failure::{Failure, FailureClass};
 use crate::messages::command::{AttemptOutcome, AttemptResult};
 use crate::messages::event::{AttemptEnded, Event, GiveUpCause, RequeueCause};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::timestamp::Span;
 use serde::{Deserialize, Serialize};
 
 use super::error_line::LineDigest;
-use crate::base::timestamp::Span;
-use crate::encoding::codec::Since;
 use crate::tasks::sealed::Sealed;
 
 /// The kind of failure, as [`RetryOn`](crate::tasks::retry_on::RetryOn) distinguishes them.

@@ -1,13 +1,13 @@
 //! The filter that selects executions for lists, counts and bulk operations.
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::json::{Json, Tokens};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::state::Status;
-use crate::base::identifier::TaskId;
-use crate::base::json::{Json, Tokens};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 
 /// Conditions on parameters in one filter.
 const PARAMETERS_MAX: usize = 8;

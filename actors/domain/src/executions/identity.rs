@@ -1,9 +1,10 @@
 //! The ID of an occurrence's execution.
 
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec;
 use crate::executions::state::Occurrence;
 use crate::messages::record::Hash;
 
@@ -25,7 +26,8 @@ impl Occurrence {
 
         let mut entropy = [0_u8; 16];
         entropy.copy_from_slice(&Hash::of(&bytes).0[..16]);
-        let id = ExecutionId::from_parts(u64::try_from(scheduled_at.0).unwrap_or(0), u128::from_be_bytes(entropy));
+        let id =
+            ExecutionId::from_parts(u64::try_from(scheduled_at.0).unwrap_or(0), u128::from_be_bytes(entropy));
         if matches!(self, Self::Step { .. }) { id.for_step() } else { id }
     }
 }

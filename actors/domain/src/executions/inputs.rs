@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::SMALL_VALUE_BYTES_MAX;
+use escapement_base::sparse;
+use escapement_base::sparse_box::{Sparse as _, SparseBox};
+use escapement_base::timestamp::Span;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::ExecutionId;
-use crate::base::limits::SMALL_VALUE_BYTES_MAX;
-use crate::base::timestamp::Span;
-use crate::encoding::codec::Since;
 use crate::hosts::loan::Lent;
 use crate::placement::lease::HandBacks;
 use crate::placement::rules::pool_members::Members;
@@ -16,8 +18,6 @@ use crate::starts::counting::{Predecessor, RunDates, RunKind};
 use crate::tasks::sealed::Sealed;
 use crate::timers::TimerOrigin;
 use crate::workflows::abbreviated_item;
-use crate::base::sparse_box::{Sparse as _, SparseBox};
-use crate::base::sparse;
 
 /// What distinguishes an execution from others of its task. All of its attempts and retries use the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::ExecutionId;
+use escapement_base::template::first_line;
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::ExecutionId;
-use crate::base::template::first_line;
 
 /// Bytes of a report's message. A longer one is shortened.
 const MESSAGE_BYTES_MAX: usize = 200;

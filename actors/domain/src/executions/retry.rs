@@ -3,8 +3,9 @@
 //! Exponential back-off with a cap. The jitter is a hash of execution and attempt, so every replica computes
 //! the same delay.
 
-use crate::base::identifier::ExecutionId;
-use crate::base::timestamp::Span;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Span;
+
 use crate::messages::record::Hash;
 use crate::tasks::definition::Retry;
 

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::inputs::{Caller, ExecutionInputs, StartOptions};
-use crate::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::hosts::loan::Lent;
 use crate::hosts::{AgentId, agent_id};
 use crate::tasks::scheduling_rules::SchedulingRules;

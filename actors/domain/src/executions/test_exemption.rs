@@ -8,13 +8,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::messages::command::Request;
-use crate::state::footprint::footprint;
 
 /// The quarantined cases of a task.
 pub(crate) const QUARANTINES_MAX: usize = 200;

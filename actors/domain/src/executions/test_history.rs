@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::identifier::{ExecutionId, TaskId};
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, TaskId};
 use crate::executions::artifact::Artifact;
 use crate::tasks::sealed::Sealed;
 

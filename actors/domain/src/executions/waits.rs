@@ -1,10 +1,10 @@
 //! Timers of an open execution. Each is an entry on the leader's timing wheel and becomes a command when it
 //! expires.
 
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::state::{Execution, Stage};
-use crate::base::timestamp::Timestamp;
 
 /// A timer of an execution. It is unique over the execution's lifetime, so an expired timer cannot be
 /// confused with the next one.

@@ -8,17 +8,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use escapement_base::codec::{self, Since};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::jitter_of;
 use serde::{Deserialize, Serialize};
 
 use super::instance::LentStarts;
 use super::loan::{CLOCK_ERROR_MAX, LentDecision, LentOccurrence, LentOutcome};
 use super::protocol::{AttemptId, EncodedOrder, LoanAssignment, LoanReport, MESSAGE_BYTES_MAX, Order};
-use crate::base::collecting::CollectTree as _;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::{self, Since};
 use crate::executions::state::Occurrence;
-use crate::schedule::jitter_of;
 use crate::starts::run_values::RunValues;
 use crate::tasks::definition::Misfire;
 

@@ -11,14 +11,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::footprint;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::AgentId;
 use super::protocol::AttemptId;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::state::footprint::footprint;
 
 /// How long an instance has to accept an attempt or to repeat a probe.
 pub const RESPONSE_TIMEOUT: Span = Span::seconds(10);

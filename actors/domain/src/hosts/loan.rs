@@ -17,12 +17,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::AgentId;
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::tasks::scheduling_rules::SchedulingRules;
 
 /// How far a host's clock may differ from the cluster's. Beyond that, nothing is lent and no outcome is settled early.

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::instance::{InstanceFact, InstanceRequest};
 use super::loan::{LoanEvent, LoanRequest};
 use super::{AgentId, AgentReport, JoinToken, Labels};
-use crate::base::identifier::{ExecutionId, NodeId, TaskId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::progress::AttemptProgress;
 use crate::messages::command::AttemptResult;
 use crate::messages::record::Hash;

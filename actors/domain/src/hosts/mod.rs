@@ -20,9 +20,10 @@ use serde::{Deserialize, Serialize};
 pub use messages::{AgentEnd, AgentEvent, AgentRejection, AgentRequest, AttemptUpdate};
 pub use selection::{BatchSize, HostRequirement, HostSelector, Hosts, IfOffline, RunOn, image_matches};
 
-use crate::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
+
 use crate::executions::state::Status;
 use crate::messages::command::WorkerCapabilities;
 use crate::messages::record::Hash;

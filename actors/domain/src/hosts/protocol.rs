@@ -1,6 +1,6 @@
 //! The messages between an agent and a node: one request, which is also the heartbeat, and its response.
 //!
-//! They are encoded by [`codec`](crate::encoding::codec) in the oldest version that holds them, so adjacent releases work
+//! They are encoded by [`codec`](escapement_base::codec) in the oldest version that holds them, so adjacent releases work
 //! together. An agent has one request in flight, and ignores the response of one that it has abandoned.
 //!
 //! Invariant: a response reflects a state that is at least as new as its request, including the ends that the
@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::instance::{InstanceReport, Standing};
 use super::loan::{LentOccurrence, LentOutcome};
 use super::{AgentEnd, AgentReport};
-use crate::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::tasks::action::Action;
 use crate::tasks::definition::Misfire;
 use crate::tasks::parameters::Parameter;

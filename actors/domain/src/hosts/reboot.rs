@@ -5,8 +5,9 @@
 //!
 //! Invariant: another attempt follows only one whose program failed while the host stayed up.
 
-use crate::base::timestamp::Span;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::timestamp::Span;
+
 use crate::executions::failure::{Failure, FailureClass};
 use crate::messages::command::AttemptOutcome;
 

@@ -4,12 +4,12 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_base::enum_names;
+use escapement_base::timestamp::Span;
 use serde::{Deserialize, Serialize};
 
 use super::{Labels, is_node_host};
-use crate::base::timestamp::Span;
 use crate::tasks::scheduling_rules::Requirement;
-use crate::base::enum_names;
 
 /// Where an action runs, as the client defined it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

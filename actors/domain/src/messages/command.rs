@@ -21,11 +21,13 @@ pub use self::reopening::{ExecutionSelection, RecalledRun, RecalledSkip, Recalle
 pub use self::results::{AttemptOutcome, AttemptResult, LeaseEnd, Report};
 pub use self::task_batches::{Changed, TaskChange, TaskChanges};
 
-use crate::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
-use crate::base::limits::COMMAND_BYTES_MAX;
-use crate::base::timestamp::{Span, Stamp, Timestamp};
+use escapement_base::codec::{self, CodecError, Since};
+use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_base::limits::COMMAND_BYTES_MAX;
+use escapement_base::timestamp::{Span, Stamp, Timestamp};
+use escapement_schedule::calendar::Calendar;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::{self, CodecError, Since};
 use crate::executions::artifact::Artifact;
 use crate::executions::bulk_operation::BulkRequest;
 use crate::executions::test_exemption::ExemptionChange;
@@ -34,7 +36,6 @@ use crate::monitoring::alert::AlertRequest;
 use crate::monitoring::notification::NotificationRequest;
 use crate::placement::ConcurrencyLimit;
 use crate::placement::configuration::NodeSettings;
-use crate::schedule::calendar::Calendar;
 use crate::starts::StartRequest;
 use crate::starts::counting::RunDates;
 use crate::tasks::scheduling_rules::SchedulingRules;
@@ -440,7 +441,7 @@ pub enum Request {
         /// The capacity.
         capacity: u32,
         /// The rate.
-        rate: crate::base::rate::Rate,
+        rate: escapement_base::rate::Rate,
         /// The format version that added this variant.
         since: Since<21>,
     },

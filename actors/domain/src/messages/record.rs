@@ -7,13 +7,13 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use escapement_base::codec::{self, CodecError, Since};
+use escapement_base::identifier::{CommandId, TenantId};
+use escapement_base::timestamp::{LogTime, Timestamp};
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{CommandId, TenantId};
-use crate::base::timestamp::{LogTime, Timestamp};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::{self, CodecError, Since};
 use crate::messages::event::Event;
 use crate::tenants::deletion::TenantEvent;
 

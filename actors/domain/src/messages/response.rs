@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::{self, CodecError, Since};
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{CommandId, ExecutionId, TaskId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::{self, CodecError, Since};
 use crate::executions::state::Status;
 use crate::messages::command::{Changed, ExecutionSelection};
 use crate::starts::{StartRejection, StartedJob};

@@ -10,10 +10,9 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::encoding::codec::Since;
 
 /// A request that changes alert rules or alerts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,15 +10,15 @@
 use std::fmt;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::LocalClock;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
 use crate::dependencies::by_date::DateEvent;
-use crate::encoding::codec::Since;
 use crate::executions::state::Status;
 use crate::messages::event::Event;
-use crate::schedule::LocalClock;
 use crate::tasks::definition::Definition;
 
 /// A task's deadline, as a client wrote it.

@@ -8,11 +8,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::monitoring::incident::{IncidentEvent, IncidentRequest};
 use crate::tasks::sealed::Sealed;
 

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, STEPS_PER_COMMAND_MAX};
+use escapement_base::timestamp::Timestamp;
+
 use super::starts::start_under_policy;
-use crate::base::identifier::ExecutionId;
-use crate::base::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, STEPS_PER_COMMAND_MAX};
-use crate::base::timestamp::Timestamp;
 use crate::executions::state::{Execution, Occurrence};
 use crate::messages::event::{Event, SkipReason};
 use crate::state::apply::ApplyContext;

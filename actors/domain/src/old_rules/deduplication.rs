@@ -1,6 +1,7 @@
 //! The deduplication window below format 24, which keeps whole responses in maps.
 
-use crate::base::identifier::{CommandId, TenantId};
+use escapement_base::identifier::{CommandId, TenantId};
+
 use crate::messages::command::Idempotency;
 use crate::messages::response::CommandResponse;
 use crate::state::deduplication::{CommandTimes, Keyed, Remembered, Window, binds_key};

@@ -4,8 +4,9 @@
 //!
 //! [`Capability::CompleteAccounts`]: crate::encoding::capability::Capability::CompleteAccounts
 
-use crate::base::identifier::TenantId;
-use crate::base::planted::Bug;
+use escapement_base::identifier::TenantId;
+use escapement_base::planted::Bug;
+
 use crate::executions::state::Execution;
 use crate::state::ClusterState;
 use crate::state::accounts::{Accounts, RUN_BYTES, TASK_BYTES, VALUE_BYTES, size_of_value};

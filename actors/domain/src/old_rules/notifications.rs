@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::base::limits::PROBLEMS_MAX;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::limits::PROBLEMS_MAX;
+use escapement_base::timestamp::Timestamp;
+
 use crate::messages::record::RecordHeader;
 use crate::messages::response::Rejection;
 use crate::monitoring::notification::{Delivery, NotificationEvent, NotificationRequest, Settlement};

@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::base::identifier::{CommandId, ExecutionId, TaskId};
-use crate::base::json::Json;
-use crate::base::limits::{JOBS_PER_TASK_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, STARTS_PER_COMMAND_MAX};
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::json::Json;
+use escapement_base::limits::{JOBS_PER_TASK_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, STARTS_PER_COMMAND_MAX};
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::{Execution, Occurrence, Stage, Status};
 use crate::messages::event::{Event, ReleaseCause, SkipReason};

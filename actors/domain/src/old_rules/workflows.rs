@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::ExecutionId;
-use crate::base::json::Json;
-use crate::base::limits::{GRANTS_PER_COMMAND_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, STEPS_PER_COMMAND_MAX};
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::json::Json;
+use escapement_base::limits::{GRANTS_PER_COMMAND_MAX, OPEN_EXECUTIONS_PER_TASK_MAX, STEPS_PER_COMMAND_MAX};
+
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::{Execution, Occurrence};
 use crate::messages::event::Event;

@@ -1,10 +1,9 @@
 //! Circuit breakers: a target is not called for a while after too many consecutive failures.
 
+use escapement_base::footprint;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::ExecutionId;
-use crate::base::timestamp::Timestamp;
-use crate::state::footprint::footprint;
 
 /// The circuit breaker of one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::limits::BREAKERS_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
+
 use super::breakers::{Breaker, BreakerState};
 use super::classes::AdmissionCondition;
 use super::limits::{ConcurrencyLimit, LimitState};
 use super::queue::Queue;
 use super::tenant_queue::target_of;
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::limits::BREAKERS_MAX;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::executions::state::{Execution, Stage};
 use crate::state::assertions::Asserted as _;
 use crate::tasks::scheduling_rules::Requirement;

@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TaskId};
+
 use super::limits::ConcurrencyLimit;
-use crate::base::identifier::{ExecutionId, TaskId};
 use crate::state::assertions::Asserted as _;
 use crate::tasks::scheduling_rules::Requirement;
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::NodeId;
-use crate::encoding::codec::Since;
 
 /// The keys that are set for a node, such as `execution.slots`, with their values. They hold no secrets.
 pub type Settings = BTreeMap<Arc<str>, Arc<str>>;

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+
 use super::keys::Key;
 use super::limits::ConcurrencyLimit;
 use super::queue::Queue;
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
 use crate::executions::state::{Execution, Stage};
 
 /// Something that only so many executions can hold at once.

@@ -10,11 +10,12 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
+
 use super::queue::Queue;
 use super::shares::LEVELS;
 use super::tenant_queue::{LaneKey, TenantQueue, level_of};
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::timestamp::Timestamp;
 use crate::executions::state::Execution;
 use crate::monitoring::monitor::QUEUE as PING_QUEUE;
 use crate::state::assertions::Asserted as _;

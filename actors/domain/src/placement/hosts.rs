@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TenantId};
+
 use super::queue::Queue;
 use super::tenant_queue::TenantQueue;
-use crate::base::identifier::{ExecutionId, TenantId};
 use crate::hosts::{AgentId, HostRequirement, Labels, agent_id};
 use crate::tasks::scheduling_rules::Requirement;
 

@@ -8,20 +8,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::footprint;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::planted::Bug;
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::classes::{QueueClassKey, SubQueue};
 use super::tenant_queue::{TenantQueue, count};
 use super::waits::WaitsFor;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::planted::Bug;
-use crate::base::rate::Rate;
-use crate::base::timestamp::Timestamp;
 use crate::executions::state::Execution;
 use crate::messages::record::Hash;
 use crate::state::assertions::Asserted as _;
-use crate::state::footprint::footprint;
 use crate::tasks::claims::PerKey;
 
 /// What a key with queued executions counts for.

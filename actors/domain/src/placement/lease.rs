@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Span;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::Span;
-use crate::encoding::codec::Since;
 use crate::executions::state::Execution;
 use crate::messages::event::Event;
 use crate::messages::record::Hash;
-use crate::state::footprint::footprint;
 
 /// How long after its timeout heartbeats can keep an attempt. A handler that hangs must not block its retry for ever.
 pub const OVERRUN_MAX: Span = Span::minutes(5);

@@ -7,16 +7,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::rate_window::RateWindow;
 use super::shares::OVERTAKES_MAX;
-use crate::base::identifier::ExecutionId;
-use crate::base::rate::Rate;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::state::Execution;
-use crate::state::footprint::footprint;
 
 /// A limit on a tenant's concurrent executions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

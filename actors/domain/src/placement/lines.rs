@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::keys::Key;
 use super::limits::ConcurrencyLimit;
 use super::queue::Queue;
 use super::waits::WaitsFor;
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
 use crate::executions::state::Execution;
 use crate::tasks::scheduling_rules::{Requirement, SchedulingRules};
 

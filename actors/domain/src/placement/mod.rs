@@ -48,7 +48,8 @@ pub use self::shares::OVERTAKES_MAX;
 pub use self::waits::WaitsFor;
 pub use self::worker::{Condition, Worker, Workers};
 
-use crate::base::identifier::{ExecutionId, Incarnation, NodeId};
+use escapement_base::identifier::{ExecutionId, Incarnation, NodeId};
+
 use crate::tasks::scheduling_rules::Requirement;
 
 /// The next execution to grant and its worker; `None` if nothing can be granted.
@@ -68,7 +69,7 @@ fn free_worker(workers: &Workers, requirement: &Requirement) -> Option<(NodeId, 
         .filter(|(_, worker)| worker.free() > 0 && worker.offers.satisfies(requirement))
         .max_by(|(left_key, left), (right_key, right)| {
             #[cfg(feature = "planted")]
-            if crate::base::planted::Bug::HashOrder.is_planted() {
+            if escapement_base::planted::Bug::HashOrder.is_planted() {
                 return hashed(left_key).cmp(&hashed(right_key));
             }
             left.free().cmp(&right.free()).then_with(|| right_key.cmp(left_key))

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::breakers::Breaker;
@@ -13,9 +16,6 @@ use super::rates::KeyWindow;
 use super::shares::{LEVELS, OvertakeCounts, Rounds, Share};
 use super::tenant_queue::{TenantQueue, level_of, takes_a_slot};
 use super::worker::{Condition, Workers};
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Stage};
 use crate::messages::command::WorkerCapabilities;
 use crate::state::assertions::Asserted as _;

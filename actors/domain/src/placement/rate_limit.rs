@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::queue::Queue;
 use super::tenant_queue::TenantQueue;
-use crate::base::collecting::CollectTree as _;
-use crate::base::identifier::TenantId;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::executions::state::Execution;
 
 const MINUTE: Span = Span::minutes(1);

@@ -2,12 +2,11 @@
 //!
 //! Invariant: a start counts for at least one period, so no period contains more starts than the rate allows.
 
+use escapement_base::footprint;
+use escapement_base::planted::Bug;
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::base::planted::Bug;
-use crate::base::rate::Rate;
-use crate::base::timestamp::Timestamp;
-use crate::state::footprint::footprint;
 
 /// Starts within the same fraction of a period share an entry, with the time of the last one. This bounds the size of
 /// a window whatever its rate, and costs at most this fraction of the throughput.

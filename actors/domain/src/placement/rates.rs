@@ -7,6 +7,11 @@
 
 use std::collections::BTreeSet;
 
+use escapement_base::footprint;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::{RENEWALS_PER_ROUND_MAX, WINDOWS_PER_RENEWAL_MAX};
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::keys::Key;
@@ -14,12 +19,8 @@ use super::limits::ConcurrencyLimit;
 use super::queue::Queue;
 use super::rate_window::RateWindow;
 use super::tenant_queue::TenantQueue;
-use crate::base::identifier::TenantId;
-use crate::base::limits::{RENEWALS_PER_ROUND_MAX, WINDOWS_PER_RENEWAL_MAX};
-use crate::base::rate::Rate;
-use crate::base::timestamp::Timestamp;
 use crate::executions::state::Execution;
-use crate::state::footprint::{Counted, footprint};
+use crate::state::footprint::Counted;
 
 /// Idle keys are dropped at multiples of this, so that one record drops many.
 const SWEEP_INTERVAL_MS: i64 = 1_000;

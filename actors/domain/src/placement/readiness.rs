@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
+
 use super::breakers::BreakerState;
 use super::external::lanes;
 use super::limits::ConcurrencyLimit;
 use super::queue::Queue;
 use super::tenant_queue::TenantQueue;
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::timestamp::Timestamp;
 
 /// Each further key of a tenant counts with at most one job.
 const KEYS_INSPECTED_MAX: usize = 10_000;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::identifier::ExecutionId;
+
 use super::limits::{ConcurrencyLimit, LimitState};
 use super::queue::Queue;
 use super::tenant_queue::TenantQueue;
-use crate::base::identifier::ExecutionId;
 use crate::encoding::capability::Capability;
 
 /// The claim of the first execution in a line. Lower ones go first.

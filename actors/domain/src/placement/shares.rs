@@ -5,9 +5,8 @@
 //! round-robin. A newly active tenant joins at the end of the round. No clock is read: age is counted in
 //! grants.
 
+use escapement_base::limits::PRIORITY_MAX;
 use serde::{Deserialize, Serialize};
-
-use crate::base::limits::PRIORITY_MAX;
 
 /// How many priorities there are.
 pub(super) const LEVELS: usize = PRIORITY_MAX as usize + 1;

@@ -9,6 +9,10 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::footprint;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::limits::PRIORITY_MAX;
+
 use super::breakers::{Breaker, BreakerState};
 use super::classes::{AdmissionCondition, QueueClass, QueueClassKey, SubQueue};
 use super::keys::{Key, Keys};
@@ -16,11 +20,9 @@ use super::limits::{ConcurrencyLimit, LimitState};
 use super::rate_limit::StartRateLimit;
 use super::rates::Rates;
 use super::shares::{LEVELS, OvertakeCounts, Share};
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::limits::PRIORITY_MAX;
 use crate::executions::state::Execution;
 use crate::state::assertions::Asserted as _;
-use crate::state::footprint::{Counted, footprint};
+use crate::state::footprint::Counted;
 use crate::tasks::scheduling_rules::Requirement;
 
 /// What a queue class counts for, with its lane, its first sub-queue and the metrics of its queue. Most of it is the first node of each map.

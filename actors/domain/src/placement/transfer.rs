@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::TenantId;
+
 use super::limits::LimitState;
 use super::queue::Queue;
-use crate::base::identifier::TenantId;
 use crate::executions::state::{Execution, Stage};
 use crate::tenants::rules::shards::Transfer;
 

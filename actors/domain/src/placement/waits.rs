@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::keys::Key;
 use super::limits::{ConcurrencyLimit, LimitState};
 use super::queue::Queue;
-use crate::base::rate::Rate;
-use crate::base::timestamp::Timestamp;
 use crate::executions::state::{Execution, Stage};
 
 /// The reason why an open execution is waiting. It is stored in events.

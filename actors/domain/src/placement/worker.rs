@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::identifier::{ExecutionId, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, Incarnation, NodeId};
 use crate::hosts::image_matches;
 use crate::messages::command::{Programs, WorkerCapabilities};
 use crate::tasks::scheduling_rules::Requirement;

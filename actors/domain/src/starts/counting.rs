@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use escapement_base::day::Day;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::json::Json;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::day::Day;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::json::Json;
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
 use crate::executions::inputs::{ExecutionInputs, StartOptions};
 use crate::executions::state::{Execution, Occurrence};
 use crate::monitoring::ledger::{Entry, EntryOutcome, Resolution, Verdict};

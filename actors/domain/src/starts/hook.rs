@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::enum_names;
+use escapement_base::identifier::CommandId;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::CommandId;
-use crate::encoding::codec::Since;
 use crate::messages::record::Hash;
 use crate::tasks::sealed::Sealed;
-use crate::base::enum_names;
 
 /// Hooks of one tenant.
 pub(crate) const HOOKS_MAX: usize = 100;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::CalendarState;
 use serde::{Deserialize, Serialize};
 
-use crate::schedule::CalendarState;
-use crate::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::executions::inputs::ExecutionInputs;
 use crate::messages::command::{Due, RecalledRun, Reopening, Request};
 use crate::messages::event::{Event, SkipReason};

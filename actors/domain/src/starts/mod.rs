@@ -10,11 +10,11 @@ pub mod run_values;
 mod table;
 
 pub use self::messages::{
-    BackfillValues, FireKind, Hold, NewJob, StartEvent, StartRejection, StartRequest,
-    StartedJob, Unstarted, UnstartedCause,
+    BackfillValues, FireKind, Hold, NewJob, StartEvent, StartRejection, StartRequest, StartedJob, Unstarted,
+    UnstartedCause,
 };
 pub use self::table::{Effect, Rule, StartSource};
-use crate::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 
 /// Bytes of a job's key.
 pub const KEY_BYTES_MAX: usize = 256;

@@ -6,20 +6,20 @@
 use std::collections::BTreeMap;
 
 use chrono::{Datelike as _, NaiveDate, Timelike as _};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::day::Day;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::json::Json;
+use escapement_base::template::as_text;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::calendar::Calendar;
+use escapement_schedule::{BusinessClock, LocalClock};
 
-use crate::base::collecting::CollectTree as _;
-use crate::base::day::Day;
-use crate::base::identifier::ExecutionId;
-use crate::base::json::Json;
-use crate::base::template::as_text;
-use crate::base::timestamp::Timestamp;
 use crate::dependencies::rules::chains::AttemptValues;
 use crate::encoding::capability::Capability;
 use crate::executions::state::Execution;
 use crate::hosts::protocol::Order;
 use crate::placement::rules::pool_members::Members;
-use crate::schedule::calendar::Calendar;
-use crate::schedule::{BusinessClock, LocalClock};
 use crate::starts::counting::RunDates;
 use crate::state::ClusterState;
 use crate::tasks::action::Action;
@@ -380,11 +380,12 @@ pub fn variable(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use escapement_base::identifier::TaskId;
+    use escapement_base::timestamp::Span;
+    use escapement_schedule::trigger::Trigger;
+
     use super::*;
-    use crate::base::identifier::TaskId;
-    use crate::base::timestamp::Span;
     use crate::tasks::action::ProcessAction;
-    use crate::tasks::trigger::Trigger;
 
     #[test]
     fn the_month_before_january_is_in_the_year_before() {
@@ -400,7 +401,7 @@ mod tests {
             expression: "30 23 * * *".into(),
             timezone: "America/Nuuk".into(),
             dst: Default::default(),
-            syntax: crate::tasks::trigger::Syntax::Crontab,
+            syntax: escapement_schedule::trigger::Syntax::Crontab,
         };
         let definition = Definition::new("a", trigger, Action::Process(ProcessAction::new("/bin/true")));
         let timetable = Timetable::compile(&definition, TaskId(1), Timestamp(0), Vec::new()).unwrap();

@@ -3,14 +3,15 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::limits::{GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
+use escapement_base::timestamp::{Stamp, Timestamp};
+
 use super::ClusterState;
 use super::budget::{RECORD_COST, Work, placement_cost};
 use super::deduplication::{DIGEST_BYTES, Recalled};
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::limits::{GRANTS_PER_COMMAND_MAX, TENANTS_MAX};
-use crate::base::timestamp::{Stamp, Timestamp};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Holder, Occurrence};
 use crate::messages::command::Request::{self};
 use crate::messages::command::{Client, Command, Origin};
@@ -31,10 +32,10 @@ impl ClusterState {
     /// # Examples
     /// ```
     /// use escapement_domain::messages::command::{Command, Origin, Request};
-    /// use escapement_domain::base::identifier::NodeId;
+    /// use escapement_base::identifier::NodeId;
     /// use escapement_domain::state::ClusterState;
     /// use escapement_domain::messages::response::Accepted;
-    /// use escapement_domain::base::timestamp::Timestamp;
+    /// use escapement_base::timestamp::Timestamp;
     ///
     /// let command = Command {
     ///     stamp: Timestamp(1_000).into(),
@@ -103,7 +104,7 @@ impl ClusterState {
 
     /// The rejection of bytes that are not a command of this version. It is identical on every replica.
     #[must_use]
-    pub fn refuse_unreadable(index: u64, error: &crate::encoding::codec::CodecError) -> CommandResponse {
+    pub fn refuse_unreadable(index: u64, error: &escapement_base::codec::CodecError) -> CommandResponse {
         CommandResponse { index, outcome: Err(Rejection::Unreadable { detail: error.to_string().into() }) }
     }
 }

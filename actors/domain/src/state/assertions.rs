@@ -8,9 +8,10 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::planted::Bug;
+
 use super::ClusterState;
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::planted::Bug;
 use crate::dependencies::by_date::DateEvent;
 use crate::executions::state::{Holder, Occurrence};
 use crate::hosts::AgentEvent;

@@ -8,17 +8,18 @@
 
 use std::collections::BTreeMap;
 
-use super::ClusterState;
-use super::apply::{ApplyContext, check_limit};
-use crate::base::identifier::TenantId;
-use crate::base::json::Tokens;
-use crate::base::limits::{
+use escapement_base::footprint::Footprint as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::json::Tokens;
+use escapement_base::limits::{
     DEFAULT_TOKENS_PER_COMMAND_MAX, UNMETERED_DEFINITION_BYTES_MAX, WORK_PER_ENTRY_MAX,
 };
+
+use super::ClusterState;
+use super::apply::{ApplyContext, check_limit};
 use crate::encoding::capability::Capability;
 use crate::messages::event::Event;
 use crate::messages::response::Rejection;
-use crate::state::footprint::Footprint as _;
 use crate::tasks::scheduling_rules::SchedulingRules;
 use crate::tasks::state::Task;
 

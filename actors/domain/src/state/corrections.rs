@@ -7,15 +7,15 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::{CLOCK_AHEAD_MAX, REPLANS_PER_COMMAND_MAX};
+use escapement_base::timestamp::{LogTime, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::ClusterState;
 use super::apply::{ApplyContext, check_limit};
-use crate::base::identifier::TenantId;
-use crate::base::limits::{CLOCK_AHEAD_MAX, REPLANS_PER_COMMAND_MAX};
-use crate::base::timestamp::{LogTime, Span, Timestamp};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::Stage;
 use crate::messages::command::SetBack;
 use crate::messages::event::{CorrectionEvent, Event};

@@ -13,17 +13,17 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, TaskId, TenantId};
+use escapement_base::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WINDOW_TICK};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::ClusterState;
 use super::apply::ApplyContext;
 use super::responses::{Encoded, Entry, RequestId, Responses};
-use crate::base::identifier::{CommandId, TaskId, TenantId};
-use crate::base::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW, WINDOW_TICK};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::command::{Client, Idempotency};
 use crate::messages::event::Event;
 use crate::messages::record::Hash;
@@ -376,8 +376,9 @@ pub enum Recalled {
 
 #[cfg(test)]
 mod tests {
+    use escapement_base::codec;
+
     use super::*;
-    use crate::encoding::codec;
 
     /// Nodes of other releases read them, and write the same.
     #[test]

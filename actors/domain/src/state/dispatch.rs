@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use escapement_base::limits::EXECUTIONS_CHOSEN_MAX;
+
 use super::apply::{ApplyContext, check_limit};
-use crate::base::limits::EXECUTIONS_CHOSEN_MAX;
 use crate::executions::state::Holder;
 use crate::messages::command::ExecutionSelection;
 use crate::messages::command::Request::{self, JoinWorker};

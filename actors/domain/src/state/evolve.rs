@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::TenantId;
+use escapement_base::planted::Bug;
+use escapement_base::sparse_box::SparseBox;
+use escapement_base::timestamp::Timestamp;
+
 use super::corrections::same_trigger;
 use super::deduplication::{CommandTimes, Window};
 use super::{ClusterState, Tenant};
-use crate::base::identifier::TenantId;
-use crate::base::planted::Bug;
-use crate::base::sparse_box::SparseBox;
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
 use crate::executions::state::{Occurrence, Status};
 use crate::messages::command::OccurrenceOverride;
@@ -144,7 +145,7 @@ impl ClusterState {
 
     fn evolve_format(&mut self, version: u8, at: Timestamp) {
         self.adopt_memory_limits(version, at);
-        if crate::base::planted::Bug::ForgetfulUpgrade.is_planted() {
+        if escapement_base::planted::Bug::ForgetfulUpgrade.is_planted() {
             self.window = Window::default();
         }
         self.format = version;
@@ -171,7 +172,7 @@ impl ClusterState {
 
     fn evolve_definition(&mut self, record: &Record) {
         if let Event::TaskUpdated { slot, .. } = record.event
-            && crate::base::planted::Bug::ForgottenQuarantine.is_planted()
+            && escapement_base::planted::Bug::ForgottenQuarantine.is_planted()
         {
             self.set_exemptions(slot, crate::executions::test_exemption::Exemptions::NONE);
         }

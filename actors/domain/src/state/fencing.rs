@@ -9,14 +9,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::ClusterState;
 use super::apply::ApplyContext;
-use crate::base::identifier::TenantId;
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::event::{CorrectionEvent, Event, ShardCheck};
 use crate::messages::record::Record;
 use crate::messages::response::Accepted;

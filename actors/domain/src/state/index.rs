@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::identifier::{TaskId, TenantId};
+
 use super::slots::Slots;
-use crate::base::identifier::{TaskId, TenantId};
 use crate::state::assertions::Asserted as _;
 
 /// Maximum number of IDs in one block.

@@ -70,15 +70,15 @@ use crate::tenants::rules::security::Security;
 pub(crate) use accounts::bytes_of_rules;
 use budget::Budget;
 use corrections::Corrections;
+use escapement_base::codec;
+use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use index::Index;
 use interning::Interned;
 use serde::{Deserialize, Serialize};
 use slots::Slots;
 
-use crate::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec;
 use crate::executions::bulk_operation::BulkOperation;
 use crate::executions::state::Execution;
 use crate::messages::record::ChainHead;
@@ -392,7 +392,7 @@ impl ClusterState {
         &self.zone_data
     }
 
-    /// The newest version of the [formats](crate::encoding::codec) that every member reads: nothing newer is proposed.
+    /// The newest version of the [formats](escapement_base::codec) that every member reads: nothing newer is proposed.
     #[must_use]
     pub fn format(&self) -> u8 {
         self.format

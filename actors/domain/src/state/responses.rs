@@ -6,13 +6,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use escapement_base::chunked_list::ChunkedList;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use serde::de::{SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::base::chunked_list::ChunkedList;
-use crate::base::identifier::TenantId;
-use crate::base::timestamp::Timestamp;
 use crate::messages::response::CommandResponse;
 use crate::state::footprint::{Tally, account};
 

@@ -13,10 +13,11 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
+use escapement_base::timestamp::{Span, Stamp, Timestamp};
+
 use super::ClusterState;
 use super::apply::ApplyContext;
-use crate::base::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
-use crate::base::timestamp::{Span, Stamp, Timestamp};
 use crate::encoding::capability::Capability;
 use crate::executions::decide as execution_rules;
 use crate::executions::state::Stage;

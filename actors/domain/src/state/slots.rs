@@ -6,12 +6,13 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
+use escapement_base::footprint::Footprint;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::accounts::TASK_INDEX_BYTES;
-use crate::base::identifier::TenantId;
-use crate::base::timestamp::Timestamp;
-use crate::state::footprint::{Account, Charge, Footprint, Meter};
+use crate::state::footprint::{Account, Charge, Meter};
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::{Phase, Task};
 

@@ -8,6 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
+use escapement_base::codec::{self, CodecError, Since};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::accounts::Accounts;
@@ -22,13 +26,9 @@ use super::snapshot_executions::{read_executions, write_executions};
 use super::snapshot_parts::{PART_BYTES, PartWriter, read_part, read_part_if};
 use super::snapshot_timers::{TIMERS_PER_PART, read_timers, write_timers};
 use super::{ClusterState, Deletion, Tenant};
-use crate::base::collecting::CollectTree as _;
-use crate::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
 use crate::dependencies::rules::by_date::ByDate;
 use crate::dependencies::rules::chains::{self, Chains, WorkflowRun, Workflows};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::{self, CodecError, Since};
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::rules::bulk_operations::BulkOperations;
 use crate::executions::state::Execution;

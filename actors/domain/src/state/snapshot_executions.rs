@@ -8,6 +8,11 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::{Arc, LazyLock};
 
+use escapement_base::codec::CodecError;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::trigger::Trigger;
 use serde::{Deserialize, Serialize};
 
 use super::accounts::Sources;
@@ -15,11 +20,7 @@ use super::index::Index;
 use super::slots::Slots;
 use super::snapshot::SnapshotError;
 use super::snapshot_parts::{PartWriter, read_part};
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::CodecError;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::rules::opening::share_names;
 use crate::executions::state::{CancelCause, Execution, Occurrence, Stage};
@@ -28,7 +29,6 @@ use crate::tasks::decide::OpenExecutions;
 use crate::tasks::definition::Definition;
 use crate::tasks::scheduling_rules::SchedulingRules;
 use crate::tasks::sealed::Sealed;
-use crate::tasks::trigger::Trigger;
 
 const WHAT: &str = "snapshot execution";
 
@@ -187,8 +187,9 @@ fn read_whole(expected: &Expected<'_>, reader: &mut dyn Read) -> Result<Part, Sn
 
 #[cfg(test)]
 mod pins {
+    use escapement_base::codec;
+
     use super::*;
-    use crate::encoding::codec;
 
     impl Serialize for Part {
         fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -7,12 +7,12 @@
 
 use std::io::{self, BufReader, Read, Write};
 
+use escapement_base::codec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::snapshot::SnapshotError;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec;
 
 /// The longest part of those formats.
 pub(crate) const PART_BYTES: usize = 1024 * 1024;

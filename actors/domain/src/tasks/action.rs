@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::codec::Since;
+use escapement_base::sparse_box::{Sparse as _, SparseBox};
+use escapement_base::timestamp::Span;
+use escapement_base::{enum_names, sparse};
 use serde::{Deserialize, Serialize};
 
 use super::script::Script;
-use crate::base::timestamp::Span;
-use crate::encoding::codec::Since;
 use crate::workflows::{Step, Workspace};
-use crate::base::sparse_box::{Sparse as _, SparseBox};
-use crate::base::{sparse, enum_names};
 
 /// The work of an execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -291,7 +291,7 @@ impl ProcessAction {
     /// Whether a reference begins its `directory`, which is then below its workspace, or absolute if it has none.
     #[must_use]
     pub fn has_chosen_root(&self) -> bool {
-        let first = self.directory.as_deref().and_then(|path| crate::base::braces::find(path).next());
+        let first = self.directory.as_deref().and_then(|path| escapement_base::braces::find(path).next());
         first.is_some_and(|found| found.range.start == 0)
     }
 

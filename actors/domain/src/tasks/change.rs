@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::calendar::Calendar;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::TaskId;
-use crate::base::rate::Rate;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::test_exemption::{Exemption, Exemptions, Target};
 use crate::executions::test_history::TestHistoryHead;
 use crate::messages::event::{Event, PauseCause, PlacementEvent};
@@ -20,7 +21,6 @@ use crate::monitoring::alert::AlertEvent;
 use crate::monitoring::monitor::KeyDigest;
 use crate::monitoring::notification::NotificationEvent;
 use crate::placement::ConcurrencyLimit;
-use crate::schedule::calendar::Calendar;
 use crate::starts::hook::{Hook, HookCredentials, HookEvent};
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::{Override, PauseTerms, Stream};

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::rate::Rate;
 use serde::{Deserialize, Serialize};
 
 use super::action::Action;
 use super::definition::{CircuitBreaker, Definition};
-use crate::base::rate::Rate;
-use crate::encoding::codec::Since;
 use crate::messages::record::Hash;
 
 /// The hexadecimal digits of its hash that name a script as a breaker target.

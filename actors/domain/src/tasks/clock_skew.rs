@@ -6,11 +6,11 @@
 //!
 //! Does not contain: the decision to correct a clock.
 
+use escapement_base::footprint;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::state::Task;
-use crate::base::timestamp::Timestamp;
-use crate::state::footprint::footprint;
 
 /// How many ranges of skipped instants are kept. The oldest is evicted first.
 const RANGES_MAX: usize = 8;

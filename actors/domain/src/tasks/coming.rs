@@ -4,12 +4,13 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::calendar::Calendar;
+use escapement_schedule::{CalendarLookup, DisplayedInstant};
+
 use super::plan::{Timetable, TimetableError};
 use super::scheduling_rules::Timing;
 use super::state::{Phase, Task};
-use crate::base::timestamp::Timestamp;
-use crate::schedule::calendar::Calendar;
-use crate::schedule::{CalendarLookup, DisplayedInstant};
 
 /// The fires of one task, in order; none unless it is active.
 #[derive(Debug)]

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::day::Day;
+use escapement_base::limits::BACKFILL_INSTANTS_MAX;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::BusinessClock;
+
 use super::plan::Timetable;
-use crate::base::collecting::CollectTree as _;
-use crate::base::day::Day;
-use crate::base::limits::BACKFILL_INSTANTS_MAX;
-use crate::base::timestamp::Timestamp;
-use crate::schedule::BusinessClock;
 use crate::starts::counting::RunDates;
 
 /// More days than the largest `offset` spans on a calendar with weekends and holidays.

@@ -1,13 +1,14 @@
 //! What a definition says about dates: its zone, the start of its day, and its business days.
 
+use escapement_base::identifier::TaskId;
+use escapement_schedule::trigger::Trigger;
+use escapement_schedule::{BusinessClock, DateRules, LocalClock};
+
 use super::definition::Definition;
 use super::scheduling_rules::SchedulingRules;
 use super::sealed::Sealed;
 use super::state::Task;
-use super::trigger::Trigger;
-use crate::base::identifier::TaskId;
 use crate::encoding::capability::Capability;
-use crate::schedule::{BusinessClock, DateRules, LocalClock};
 
 impl Definition {
     fn each_date_rules(&self) -> impl Iterator<Item = &DateRules> {

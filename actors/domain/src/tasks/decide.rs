@@ -6,15 +6,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, OVERRIDES_PER_TASK_MAX};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use super::definition::Overlap;
 use super::misfire;
 use super::scheduling_rules::Timing;
 use super::state::{Override, PauseTerms, Phase, Task};
-use crate::base::identifier::ExecutionId;
-use crate::base::limits::{OPEN_EXECUTIONS_PER_TASK_MAX, OVERRIDES_PER_TASK_MAX};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::state::{CancelCause, Execution, Occurrence, Stage, Status};
 use crate::hosts::loan::{LentWindow, LoanEvent, LoanFact};
 use crate::hosts::{AgentEvent, AgentRejection};

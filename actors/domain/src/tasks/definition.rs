@@ -7,6 +7,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::enum_names;
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::ZoneOffsets;
+use escapement_schedule::trigger::Trigger;
 use serde::{Deserialize, Serialize};
 
 use super::action::Action;
@@ -14,14 +19,10 @@ use super::claims::PerKey;
 use super::name::TaskName;
 use super::parameters::Parameter;
 use super::retry_on::RetryOn;
-use super::trigger::{Trigger, TriggerOptions};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
+use super::trigger_options::TriggerOptions;
 use crate::hosts::Hosts;
 use crate::monitoring::deadline::Deadline;
-use crate::schedule::ZoneOffsets;
 use crate::workflows::{HostOrder, Step, StepWork, Workspace, add_set_up};
-use crate::base::enum_names;
 
 /// A task's definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,7 +111,7 @@ pub struct Definition {
     /// The task's limits for each value of a parameter.
     #[serde(with = "Since::<21>")]
     pub per_key: Option<Arc<PerKey>>,
-    /// The title of its runs, with [references](crate::base::template) to parameters.
+    /// The title of its runs, with [references](escapement_base::template) to parameters.
     #[serde(with = "Since::<23>")]
     pub title: Option<String>,
     /// Whether it has an `env` of its own. The actions hold the variables.

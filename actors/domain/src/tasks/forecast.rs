@@ -10,13 +10,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::calendar::Calendar;
+use escapement_schedule::{CalendarLookup, Recurrence, jitter_of};
+
 use super::plan::{Timetable, TimetableError};
 use super::scheduling_rules::Timing;
 use super::state::Task;
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::schedule::calendar::Calendar;
-use crate::schedule::{CalendarLookup, Recurrence, jitter_of};
 
 /// The number of series that are collected before they are counted.
 const COLLECTED_MAX: usize = 1 << 16;

@@ -7,10 +7,11 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::json::{Alteration, InsertError, Json};
+use escapement_base::limits::RESOLVED_BYTES_MAX;
+
 use super::action::Action;
 use super::definition::Definition;
-use crate::base::json::{Alteration, InsertError, Json};
-use crate::base::limits::RESOLVED_BYTES_MAX;
 
 /// The values of a cause cannot be put into an action.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -93,7 +94,7 @@ fn put(action: &mut Action, inputs: &BTreeMap<String, String>, cause: &str) -> R
 /// Escapes `{{` in a value of the cause, so that it cannot reference a secret. Only the definition decides
 /// which secrets are used where.
 fn escape_templates(value: &Json) -> String {
-    crate::base::braces::escape_in_json(&value.to_string())
+    escapement_base::braces::escape_in_json(&value.to_string())
 }
 
 /// Returns the inputs that cannot be inserted into an action, with the reasons.
@@ -128,8 +129,9 @@ fn read(what: &'static str, text: Option<&str>) -> Result<Json, InputsError> {
 
 #[cfg(test)]
 mod tests {
+    use escapement_schedule::trigger::Trigger;
+
     use super::*;
-    use crate::tasks::trigger::Trigger;
 
     const CAUSE: &str =
         r#"{"event":{"name":"build.finished","payload":{"branch":"main","n":1.50},"at":"x"}}"#;

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::json::Json;
+use escapement_base::limits::COMPARED_BYTES_MAX;
+use escapement_base::timestamp::Timestamp;
+use escapement_expression::Expression;
+use escapement_schedule::trigger::Trigger;
 use serde::{Deserialize, Serialize};
 
 use super::definition::Definition;
-use super::trigger::Trigger;
-use crate::base::json::Json;
-use crate::base::limits::COMPARED_BYTES_MAX;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
-use crate::expression::Expression;
-use crate::state::footprint::footprint;
 
 /// The events that make a task run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -3,12 +3,13 @@
 //! Instants due during a pause were withheld on purpose, so no grace period applies. They are caught up only
 //! if the policy catches up and they were due shortly before the task was resumed.
 
+use escapement_base::limits::PAUSE_CATCH_UP_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::jitter_of;
+
 use super::definition::{Misfire, MisfirePolicy};
 use super::scheduling_rules::Timing;
 use super::state::Task;
-use crate::base::limits::PAUSE_CATCH_UP_MAX;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::schedule::jitter_of;
 
 /// Whether a due instant runs, whether on time, late or as a catch-up. `next_allowed` is the first following
 /// instant that would run.

@@ -3,7 +3,7 @@
 //! Invariants: at most one execution is ever decided per task and occurrence; the next instant is always
 //! later than the last settled one.
 //!
-//! Does not contain: schedule evaluation (see [`schedule`](crate::schedule)). Only [`rules`] knows about other tasks.
+//! Does not contain: schedule evaluation (see [`schedule`](escapement_schedule)). Only [`rules`] knows about other tasks.
 
 pub mod action;
 pub mod body_format;
@@ -30,5 +30,5 @@ pub mod script;
 pub mod sealed;
 pub mod state;
 pub mod texts;
-pub mod trigger;
+pub mod trigger_options;
 pub mod trigger_values;

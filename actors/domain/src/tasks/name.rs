@@ -155,8 +155,9 @@ pub fn risk_for_reader<'t>(explanation: &'t str, is_visible: IsVisible<'_>) -> C
 
 #[cfg(test)]
 mod tests {
+    use escapement_base::codec;
+
     use super::*;
-    use crate::encoding::codec;
 
     fn is_visible(name: &str) -> bool {
         name == "open"

@@ -5,9 +5,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::json::{Json, steps};
+
 use super::parameters::Parameter;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::json::{Json, steps};
 use crate::messages::record::Hash;
 
 /// What readers see in place of a secret value.

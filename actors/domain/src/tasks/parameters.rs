@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::json::{Json, Tokens};
+use escapement_base::limits::PARAMETER_VALUES_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::parameter_kinds::artifact_in;
 use super::sealed::Sealed;
-use crate::base::json::{Json, Tokens};
-use crate::base::limits::PARAMETER_VALUES_BYTES_MAX;
 
 /// The start of a `from` that points into the result of the task's last successful run.
 pub const PREVIOUS_RESULT: &str = "/previous/result";

@@ -7,21 +7,22 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use escapement_base::codec::{CodecError, Since};
+use escapement_base::day::Day;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::calendar::Calendar;
+use escapement_schedule::{
+    CalendarLookup, DisplayedInstant, FindCalendar, OVERDUE_STEPS_MAX, Recurrence, Schedule, ScheduleError,
+    jitter_of,
+};
+
 use super::clock_skew::InstantRange;
 use super::definition::{Definition, MisfirePolicy};
 use super::misfire;
 use super::scheduling_rules::Timing;
 use super::state::{Phase, Task};
-use crate::base::day::Day;
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::{CodecError, Since};
 use crate::messages::command::{Due, Replanned, SkippedRange, SkippedRangeCause};
-use crate::schedule::calendar::Calendar;
-use crate::schedule::{
-    CalendarLookup, DisplayedInstant, FindCalendar, OVERDUE_STEPS_MAX, Recurrence, Schedule, ScheduleError,
-    jitter_of,
-};
 
 pub use super::misfire::{is_catch_up, may_still_fire};
 

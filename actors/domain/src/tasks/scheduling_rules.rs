@@ -3,6 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::trigger::{AfterCondition, IfPast, Trigger};
 use serde::{Deserialize, Serialize};
 
 use super::action::Action;
@@ -10,11 +15,6 @@ use super::claims::Claims;
 use super::definition::{Definition, Delivery, Misfire, Overlap, Retry};
 use super::listening::Listening;
 use super::retry_on::RetryOn;
-use super::trigger::{AfterCondition, IfPast, Trigger};
-use crate::base::identifier::TaskId;
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::hosts::{self, HostRequirement, HostSelector};
 use crate::monitoring::deadline::DeadlineRule;
 
@@ -249,7 +249,7 @@ impl SchedulingRules {
     #[must_use]
     pub fn of(definition: &Definition) -> Self {
         let timing = match &definition.trigger {
-            Trigger::Cron { expression, .. } => match crate::schedule::once_of(expression) {
+            Trigger::Cron { expression, .. } => match escapement_schedule::once_of(expression) {
                 Some(at) => Timing::Once { at, run_if_past: false },
                 None => Timing::Recurring,
             },

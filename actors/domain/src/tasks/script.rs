@@ -3,9 +3,8 @@
 //! The action's program is the interpreter, so allow lists and placement apply to what really runs. The path of the
 //! file becomes its last argument.
 
+use escapement_base::codec::Since;
 use serde::{Deserialize, Serialize};
-
-use crate::encoding::codec::Since;
 
 /// A script. It is never a template: values reach it as variables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

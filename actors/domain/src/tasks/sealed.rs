@@ -8,14 +8,15 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_base::codec::{self, CodecError};
+use escapement_base::footprint;
+use escapement_base::footprint::allocation;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::definition::{Definition, DefinitionHeader};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::{self, CodecError};
 use crate::messages::record::Hash;
-use crate::state::footprint::{allocation, footprint};
 
 /// Bytes of the longest body that shares an allocation: a longer one gains little, and would stay when it is
 /// replaced.
@@ -231,10 +232,11 @@ impl Sealed {
 
 #[cfg(test)]
 mod tests {
+    use escapement_schedule::trigger::Trigger;
+
     use super::*;
     use crate::tasks::action::{Action, Operation};
     use crate::tasks::definition::WorkKind;
-    use crate::tasks::trigger::Trigger;
 
     /// Envelopes are stored in logs and snapshots, so their bytes must not change, even if this release
     /// cannot open them.

@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::planted::Bug;
+use escapement_base::sparse_box::{Sparse, SparseBox};
+use escapement_base::timestamp::Timestamp;
+use escapement_base::{enum_names, sparse};
 use serde::{Deserialize, Serialize};
 
 use super::clock_skew::ClockSkew;
 use super::scheduling_rules::{SchedulingRules, Timing};
 use super::sealed::Sealed;
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::state::Status;
 use crate::executions::test_exemption::Exemptions;
 use crate::hosts::loan::LentWindow;
 use crate::messages::event::PauseCause;
-use crate::base::sparse_box::{Sparse, SparseBox};
-use crate::base::{sparse, enum_names};
 
 /// One task as every replica holds it: its rules and its encoded definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_schedule::trigger::Trigger;
+
 use super::action::{
     Action, ContainerAction, HttpAction, KubernetesJob, Mount, Operation, ProcessAction, ProgramSetup,
 };
@@ -12,7 +14,7 @@ use super::claims::PerKey;
 use super::definition::{Author, Definition};
 use super::parameters::Parameter;
 use super::script::{InterpreterSource, Script};
-use super::trigger::{Trigger, TriggerOptions};
+use super::trigger_options::TriggerOptions;
 use crate::hosts::{HostSelector, Hosts};
 use crate::workflows::{
     Approval, Axis, Call, CallAuthor, CheckoutOptions, Step, StepOptions, StepWork, Workspace,

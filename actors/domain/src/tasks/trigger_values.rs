@@ -2,16 +2,18 @@
 //!
 //! The schedule of an instant depends on time zone data. So the proposer finds it, and the command has its position.
 
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::trigger::Trigger;
+use escapement_schedule::{DateRules, Schedule};
+
 use super::definition::Definition;
 use super::plan::Timetable;
 use super::sealed::Sealed;
 use super::state::Task;
-use super::trigger::{Trigger, TriggerOptions};
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::Timestamp;
+use super::trigger_options::TriggerOptions;
 use crate::encoding::capability::Capability;
 use crate::messages::command::{Due, Origin, Request};
-use crate::schedule::{DateRules, Schedule};
 use crate::starts::{BackfillValues, FireKind, StartRequest};
 use crate::state::ClusterState;
 

@@ -3,11 +3,10 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::{ExecutionId, NodeId, TaskId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 
 /// An action or attempt, aggregated over one or more repetitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
 use serde::{Deserialize, Serialize};
-
-use crate::encoding::codec::Since;
 
 /// Deletes a tenant with all of its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,10 +4,9 @@
 
 use std::sync::Arc;
 
+use escapement_base::footprint;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::base::timestamp::Timestamp;
-use crate::state::footprint::footprint;
 
 /// The prefix of a subject that is a group of the identity provider.
 pub const GROUP_SUBJECT: &str = "group:";

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::TaskId;
-use crate::encoding::codec::Since;
 
 /// A request to place or release a legal hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

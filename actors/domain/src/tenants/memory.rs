@@ -5,9 +5,8 @@
 
 use std::fmt;
 
+use escapement_base::identifier::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::NodeId;
 
 /// What an operator has chosen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

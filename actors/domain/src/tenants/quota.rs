@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
 use serde::{Deserialize, Serialize};
-
-use crate::encoding::codec::Since;
 
 /// A tenant's limits. An absent value is unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,11 +7,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::TenantId;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::messages::record::Hash;
 use crate::tasks::sealed::Sealed;
 use crate::tenants::activity::Activity;

@@ -4,11 +4,10 @@
 //!
 //! Invariant: an ended session is never accepted again. The limit errs the other way: it ends a user's oldest sessions.
 
+use escapement_base::footprint;
+use escapement_base::limits::{ENDED_SESSIONS_MAX, REVOKED_TOKEN_GRACE};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::base::limits::{ENDED_SESSIONS_MAX, REVOKED_TOKEN_GRACE};
-use crate::base::timestamp::Timestamp;
-use crate::state::footprint::footprint;
 
 /// The identity of one sign-in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -5,13 +5,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use escapement_base::chunked_list::ChunkedList;
+use escapement_base::footprint;
+use escapement_base::timestamp::Timestamp;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::TimerId;
-use crate::base::chunked_list::ChunkedList;
-use crate::base::timestamp::Timestamp;
-use crate::state::footprint::footprint;
 
 /// The offsets of the fields of a [`Timer`]. The key, the subject and the parameters follow each other.
 const AT: usize = 0;

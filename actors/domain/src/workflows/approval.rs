@@ -7,7 +7,8 @@
 
 use std::sync::Arc;
 
-use crate::base::json::quoted;
+use escapement_base::json::quoted;
+
 use crate::executions::artifact::Artifact;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::Occurrence;

@@ -3,21 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::sparse_box::SparseBox;
+use escapement_base::timestamp::Span;
+use escapement_base::{enum_names, sparse};
+use escapement_expression::Expression;
 use serde::{Deserialize, Serialize};
 
 use super::{Exclusion, Poll, Wait, WorkspaceUse};
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::Span;
-use crate::encoding::codec::Since;
 use crate::executions::state::Status;
-use crate::expression::Expression;
 use crate::hosts::Hosts;
 use crate::tasks::action::Action;
 use crate::tasks::definition::{Delivery, Retry};
 use crate::tasks::parameters::Parameter;
 use crate::tasks::retry_on::RetryOn;
-use crate::base::sparse_box::SparseBox;
-use crate::base::{sparse, enum_names};
 
 /// One step of a workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -194,7 +194,7 @@ pub enum StepWork {
 pub struct Call {
     /// The task.
     pub task: TaskId,
-    /// Values for its parameters, each as JSON text that may have [references](crate::base::template).
+    /// Values for its parameters, each as JSON text that may have [references](escapement_base::template).
     pub parameters: BTreeMap<String, String>,
     /// Whose rights it uses. Set by the server; a call that was saved before format 24 has none.
     #[serde(with = "Since::<24>")]

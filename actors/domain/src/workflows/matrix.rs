@@ -4,18 +4,18 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::json::{Json, quoted};
+use escapement_base::limits::{
+    EXCLUSIONS_MAX, HOST_NAMES_BYTES_MAX, MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX, SMALL_VALUE_BYTES_MAX,
+};
+use escapement_base::planted::Bug;
+use escapement_base::template::as_text;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::Axis;
-use crate::base::json::{Json, quoted};
-use crate::base::limits::{
-    EXCLUSIONS_MAX, HOST_NAMES_BYTES_MAX, MATRIX_BYTES_MAX, MATRIX_ITEMS_MAX, SMALL_VALUE_BYTES_MAX,
-};
-use crate::base::planted::Bug;
-use crate::base::template::as_text;
-use crate::encoding::codec::Since;
-use crate::state::footprint::footprint;
 use crate::tasks::sealed::Sealed;
 
 /// Bytes of a value that an abbreviated item shows.
@@ -68,7 +68,7 @@ impl Matrix {
     /// The digest of its axes and values.
     #[must_use]
     pub fn digest(&self) -> crate::messages::record::Hash {
-        crate::messages::record::Hash::of(&crate::encoding::codec::encode(self))
+        crate::messages::record::Hash::of(&escapement_base::codec::encode(self))
     }
 
     /// Reads the axes, taking the lists that they refer to from a run's values.

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
 use serde::{Deserialize, Serialize};
 
 use super::{Matrix, SkipCause, StepSkip};
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::encoding::codec::Since;
 use crate::executions::state::Status;
 use crate::messages::command::Reopening;
 use crate::messages::record::Hash;
@@ -267,6 +267,6 @@ pub enum WorkflowRejection {
     #[error("the calls form a cycle: the called task {0} calls this task, directly or through others")]
     CallCycle(TaskId, Since<23>),
     /// Calls would be nested too deeply.
-    #[error("with the called task {0}, more than {max} calls would be nested", max = crate::base::limits::CALL_DEPTH_MAX)]
+    #[error("with the called task {0}, more than {max} calls would be nested", max = escapement_base::limits::CALL_DEPTH_MAX)]
     CallDepth(TaskId, Since<23>),
 }

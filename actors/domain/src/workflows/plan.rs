@@ -3,17 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::{self, Since};
+use escapement_expression::Expression;
+use escapement_schedule::trigger::Trigger;
+
 use super::{Axis, KeptStep, Step, StepWork, Wait, When, WorkspaceUse};
-use crate::encoding::codec::{self, Since};
 use crate::executions::state::Status;
-use crate::expression::Expression;
 use crate::hosts::{Hosts, RunOn};
 use crate::tasks::action::{Action, Operation};
 use crate::tasks::definition::Definition;
 use crate::tasks::parameters::Parameter;
 use crate::tasks::scheduling_rules::{Requirement, SchedulingRules};
 use crate::tasks::sealed::Sealed;
-use crate::tasks::trigger::Trigger;
 
 /// A workflow with its references resolved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

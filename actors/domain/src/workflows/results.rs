@@ -1,7 +1,8 @@
 //! The result of a workflow, as its chains, joins and waits get it.
 
-use crate::base::json::{Alteration, Json, quoted};
-use crate::base::limits::RESULT_BYTES_MAX;
+use escapement_base::json::{Alteration, Json, quoted};
+use escapement_base::limits::RESULT_BYTES_MAX;
+
 use crate::tasks::sealed::Sealed;
 
 /// An object with the results of these named steps, within [`RESULT_BYTES_MAX`]. `result` returns the JSON text of a step's

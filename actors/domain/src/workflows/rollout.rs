@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::enum_names;
 use serde::{Deserialize, Serialize};
 
 use super::{KeptStep, Plan, Step, When};
 use crate::executions::state::Status;
-use crate::base::enum_names;
 
 /// The order in which the hosts of a workflow go through its steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
+use escapement_base::planted::Bug;
 use serde::{Deserialize, Serialize};
 
 use super::{Plan, PlannedStep, When};
-use crate::base::planted::Bug;
 use crate::executions::state::Status;
 use crate::messages::event::SkipReason;
 

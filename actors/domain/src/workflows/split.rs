@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::codec;
 use serde::{Deserialize, Serialize};
 
 use super::{KeptStep, Step};
-use crate::encoding::codec;
 use crate::executions::artifact::Artifact;
 use crate::tasks::action::Action;
 use crate::tasks::sealed::Sealed;

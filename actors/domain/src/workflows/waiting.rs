@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Span;
+use escapement_expression::Expression;
 use serde::{Deserialize, Serialize};
 
 use super::{Step, StepWork};
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::Span;
-use crate::encoding::codec::Since;
-use crate::expression::Expression;
-use crate::state::footprint::footprint;
 use crate::tasks::action::{Action, Operation};
 use crate::tasks::definition::{Definition, Retry};
 

@@ -3,15 +3,15 @@
 //! A run with a workspace begins with an implicit step, its *set-up*, which creates the directory and resolves the ref. The
 //! host and the result of that step are all that later steps and retries need (decision 35).
 
+use escapement_base::enum_names;
+use escapement_base::identifier::{ExecutionId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::{Step, StepWork};
-use crate::base::identifier::{ExecutionId, TenantId};
 use crate::hosts::{Hosts, RunOn};
 use crate::tasks::action::{Action, ProcessAction};
 use crate::tasks::definition::Definition;
 use crate::tasks::scheduling_rules::Requirement;
-use crate::base::enum_names;
 
 /// The workspace of a program or container. Each has a copy of its task's, so that the checks of secrets apply to the token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,7 +148,7 @@ pub(crate) fn add_set_up(definition: &Definition, steps: &mut Vec<Step>) -> Opti
     let mut git = model.workspace()?.git_for(model.action()?);
     // No step has run yet.
     git.env.retain(|_, value| {
-        let mut references = crate::base::template::value_references(value).into_iter();
+        let mut references = escapement_base::template::value_references(value).into_iter();
         references.all(|(_, reference)| reference.text().starts_with("parameters"))
     });
     let mut set_up = Step::new(Workspace::SET_UP_STEP, StepWork::Action(Action::Process(git)));

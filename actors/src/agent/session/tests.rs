@@ -2,8 +2,8 @@
 
 use std::io;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::hosts::borrowed::Borrowed;
 use escapement_domain::hosts::loan::{LentDecision, LentOccurrence};

@@ -2,7 +2,7 @@
 
 use actix::fut::wrap_future;
 use actix::{ActorFutureExt as _, AsyncContext as _, Context};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::state::ClusterState;
 
 use super::{RunningWheel, WheelActor};

@@ -1,15 +1,16 @@
 //! A leader in virtual time, while the calendar of a task is edited.
 
-use escapement_domain::base::identifier::{CommandId, TaskId};
-use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_base::codec::{Since, VERSION};
+use escapement_base::identifier::{CommandId, TaskId};
 use escapement_domain::messages::command::{Client, NewTask, Origin};
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
-use escapement_domain::schedule::{BusinessDays, Roll};
 use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::{Definition, Overlap};
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger, TriggerOptions};
+use escapement_domain::tasks::trigger_options::TriggerOptions;
+use escapement_schedule::calendar::{Calendar, CalendarMode};
+use escapement_schedule::trigger::{Dst, Syntax, Trigger};
+use escapement_schedule::{BusinessDays, Roll};
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 

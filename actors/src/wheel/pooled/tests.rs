@@ -2,16 +2,16 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use escapement_domain::base::identifier::{CommandId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_base::codec::{Since, VERSION};
+use escapement_base::identifier::{CommandId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{Client, NewTask, Origin, Request};
-use escapement_domain::schedule::calendar::CalendarMode;
 use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::calendar::CalendarMode;
+use escapement_schedule::trigger::Trigger;
 
 use super::*;
 use crate::wheel::VirtualLeader;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, Clock as _, OutputSink};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::hosts::AgentEnd;
 use escapement_domain::hosts::protocol::AttemptId;

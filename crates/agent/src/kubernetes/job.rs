@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use escapement_actors::ports::AttemptFailure;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::hosts::protocol::{AttemptId, Order};
 use escapement_domain::tasks::action::{Action, ContainerAction, KubernetesJob, Pull};

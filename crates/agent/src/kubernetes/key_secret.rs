@@ -4,8 +4,8 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use escapement_base::collecting::CollectTree as _;
 use escapement_client::failure::Failure;
-use escapement_domain::base::collecting::CollectTree as _;
 use escapement_security::write_secret;
 use reqwest::Method;
 use serde_json::{Map, Value, json};

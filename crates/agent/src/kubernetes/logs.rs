@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_executor::RemoteOutput;
 use tokio::sync::watch::Receiver;
 

@@ -1,6 +1,6 @@
 //! Folds the states of a Job and its Pod into the facts that decide its outcome, and the reason for which it waits. Pure.
 
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -6,9 +6,9 @@ mod requests;
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::hosts::protocol::{AttemptId, Order};
 use escapement_domain::tasks::action::{Action, ContainerAction, KubernetesJob};
 use escapement_domain::tasks::script::{InterpreterSource, Script};

@@ -1,7 +1,7 @@
 //! Attempts whose supervisors have exited.
 
 use escapement_actors::ports::{OutputChunk, OutputSink as _, OutputStream};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 
 use super::*;
 use crate::journal::tests::attempt;

@@ -113,7 +113,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use actix_web::test::TestRequest;
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::timestamp::Timestamp;
     use futures::FutureExt as _;
     use futures::future::join_all;
 

@@ -3,7 +3,7 @@
 //! Only what no type can declare belongs here: fields and schemas that nothing reads or returns, and flat objects,
 //! because a flattened field becomes an `allOf`, which changes the types of generated clients.
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use serde_json::{Map, Value, json};
 
 const DEPRECATION_NOTE: &str = "Never accepted. The first release documented this field by mistake; it remains for clients generated from that release.";

@@ -16,12 +16,12 @@ mod workers;
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::rate::Rate;
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::schedule::calendar::Calendar;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::change::{Saved, Subject};
 use escapement_domain::tasks::definition::Definition;
+use escapement_schedule::calendar::Calendar;
 
 pub use self::outcomes::Totals;
 pub use self::recording::Recording;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::inputs::StartOptions;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::hosts::AgentEvent;

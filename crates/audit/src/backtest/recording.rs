@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::failure::{Failure, FailureClass};
 use escapement_domain::executions::inputs::{ExecutionInputs, StartOptions};
 use escapement_domain::executions::state::{CancelCause, Holder, Occurrence};

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::wheel::VirtualLeader;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{CommandId, Incarnation, NodeId, TaskId, TenantId};
-use escapement_domain::base::limits::CAPACITY_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_base::codec::{self, Since};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{CommandId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_base::limits::CAPACITY_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::hosts::{AgentReport, AgentRequest, JoinToken};
 use escapement_domain::messages::command::{Client, NewTask, Origin, Programs, Request, WorkerCapabilities};
 use escapement_domain::messages::record::Hash;
@@ -20,7 +20,7 @@ use escapement_domain::tasks::definition::{Definition, Overlap};
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::scheduling_rules::{SchedulingRules, Timing};
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 
 use super::outcomes::Outcomes;
 use super::recording::{Input, Recording, WorkKey};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::agent::USERS_FACT;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::{AgentReport, is_node_host};
 use escapement_domain::messages::command::WorkerCapabilities;
 use escapement_domain::tasks::action::Action;

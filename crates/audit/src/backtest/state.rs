@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::{self, CodecError};
+use escapement_base::codec::{self, CodecError};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::{AgentReport, Labels};
 use escapement_domain::messages::command::Programs;
 use escapement_domain::placement::Condition;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use escapement_actors::agent::USERS_FACT;
 use escapement_actors::wheel::VirtualLeader;
-use escapement_domain::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::executions::state::Holder;
 use escapement_domain::hosts::{AgentEnd, AgentReport, AgentRequest, AttemptUpdate, JoinToken};

@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::limits::LEASES_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::limits::LEASES_PER_COMMAND_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::{Execution, Holder};
 use escapement_domain::hosts::{AgentEnd, AgentRequest, AttemptUpdate};
 use escapement_domain::messages::command::{AttemptOutcome, AttemptResult, Origin, Report, Request};

@@ -4,9 +4,9 @@ use std::io;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter};
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use serde::{Deserialize, Serialize};
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_history::output::{CapturedOutput, OutputPage};
+use serde::{Deserialize, Serialize};
 
 use super::reading::Backup;
 use super::restoration::RestoreError;

@@ -11,18 +11,18 @@ use std::sync::mpsc;
 
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Entropy;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::codec;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec;
 use escapement_domain::messages::record::{ChainHead, Record};
 use escapement_domain::state::ClusterState;
 use escapement_domain::state::snapshot::Snapshot;
-use escapement_security::{DataKeys, Vault, WrappedKeys};
-use tokio_util::sync::CancellationToken;
 use escapement_history::event_log::{PruneGuard, pack};
 use escapement_history::pieces::{PieceReader, PieceWriter};
 use escapement_history::projection::read_base;
+use escapement_security::{DataKeys, Vault, WrappedKeys};
+use tokio_util::sync::CancellationToken;
 
 use super::attempt_files::FileSource;
 use super::file::NewFile;

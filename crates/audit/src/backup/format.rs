@@ -14,8 +14,8 @@
 
 use std::io::{self, Read, Write};
 
-use escapement_security::{DataKeys, WrappedKeys};
 use escapement_history::ports::Cipher;
+use escapement_security::{DataKeys, WrappedKeys};
 
 use super::reading::BackupError;
 

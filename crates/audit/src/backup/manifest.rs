@@ -1,6 +1,6 @@
 //! The backup manifest: JSON at the start of the file, so that any tool can read it.
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 /// Describes a backup.

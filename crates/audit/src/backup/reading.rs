@@ -11,17 +11,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::{ChainHead, Record};
 use escapement_domain::state::ClusterState;
 use escapement_domain::state::snapshot::SnapshotError;
-use escapement_security::{DataKeys, Vault, WrappedKeys, WrappedKeysError};
-use escapement_history::event_log::{arrival_begin, BaseHeader, NewBase, pack, unpack};
+use escapement_history::event_log::{BaseHeader, NewBase, arrival_begin, pack, unpack};
 use escapement_history::persistence::{HashChainError, HashChainErrorKind};
 use escapement_history::pieces::PieceReader;
 use escapement_history::ports::{Cipher, Files};
 use escapement_history::projection::read_base;
+use escapement_security::{DataKeys, Vault, WrappedKeys, WrappedKeysError};
 
 use super::attempt_files::AttemptFile;
 use super::format::{CONTENT_BYTES_MAX, EVENTS_HEAD, Reader, SectionKind};

@@ -9,13 +9,13 @@ use std::io;
 use std::ops::RangeInclusive;
 
 use escapement_actors::local_replica::LocalReplica;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::record::Record;
-use escapement_raft::RescuedLog;
 use escapement_history::event_log::EventLog;
 use escapement_history::persistence::Failure;
 use escapement_history::projection::{Until, replay_with};
+use escapement_raft::RescuedLog;
 
 use super::contents::{Contents, Events};
 use crate::{Archive, AuditError};

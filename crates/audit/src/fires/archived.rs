@@ -1,7 +1,7 @@
 //! Reconciles the occurrences in an archive. A stopped node's log gives the same result as a running node's.
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 
 use super::reconciler::FireReconciler;
 use super::{Fire, HostLedger, Range, Seed, TimerLedger};

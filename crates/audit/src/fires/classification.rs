@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::SkipReason;
 use escapement_domain::tasks::definition::Misfire;
 

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::inputs::ExecutionInputs;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::messages::event::{AttemptEnded, Event, GiveUpCause};

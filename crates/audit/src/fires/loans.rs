@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::loan::{Lent, Loan, LoanEvent, LoanFact};
 use escapement_domain::messages::event::{Event, SkipReason};
-use escapement_domain::schedule::jitter_of;
 use escapement_domain::tasks::definition::Misfire;
 use escapement_domain::tasks::state::Task;
+use escapement_schedule::jitter_of;
 
 use super::classification::{classified, fired};
 use super::timeline::{Scope, TaskTimeline};

@@ -28,9 +28,9 @@ mod timers;
 
 use std::sync::Arc;
 
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::event::SkipReason;
 use escapement_domain::tasks::definition::MisfirePolicy;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::schedule::calendar::Calendar;
-use escapement_domain::schedule::{Schedule, jitter_of};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::definition::{Definition, Misfire};
+use escapement_schedule::calendar::Calendar;
+use escapement_schedule::{Schedule, jitter_of};
 
 use super::Range;
 

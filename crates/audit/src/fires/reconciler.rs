@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::hosts::loan::{Loan, LoanEvent, LoanFact};
@@ -14,13 +14,13 @@ use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::monitor::MonitorEvent;
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::change::ChangeEvent;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tasks::state::{Override, Task};
 use escapement_domain::tenants::shard::ShardFact;
+use escapement_schedule::calendar::Calendar;
 
 use super::period::Calendars;
 use super::timeline::{Scope, TaskTimeline};

@@ -5,8 +5,8 @@ mod loans;
 mod overrides;
 mod timers;
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::{Event, PauseCause, SkipReason};
 use escapement_domain::messages::record::{Hash, Record, RecordHeader};
@@ -14,7 +14,7 @@ use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::{Dst, IfPast, Syntax, Trigger};
+use escapement_schedule::trigger::{Dst, IfPast, Syntax, Trigger};
 
 use super::*;
 
@@ -282,7 +282,7 @@ fn start_and_end_bound_the_occurrences() {
 fn jitter_delays_the_due_time_but_not_the_scheduled_time() {
     let mut jittered = every(10);
     jittered.jitter = Span::minutes(5);
-    let due = escapement_domain::schedule::jitter_of(TASK, minute(10), Span::minutes(5));
+    let due = escapement_schedule::jitter_of(TASK, minute(10), Span::minutes(5));
     assert!(due > Span::seconds(2), "{due}");
     let mut log = SyntheticLog::of(&jittered, 0, 20);
     log.fires(10, i64::try_from(due.0).expect("small"));

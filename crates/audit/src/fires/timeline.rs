@@ -8,22 +8,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::messages::event::{CorrectionEvent, Event, SkipReason};
 use escapement_domain::messages::record::{Record, RecordHeader};
 use escapement_domain::monitoring::monitor::MonitorEvent;
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::tasks::change::Lineage;
 use escapement_domain::tasks::definition::{Definition, Misfire};
+use escapement_domain::tasks::state::Override;
+use escapement_schedule::calendar::Calendar;
 
 use super::loans::Loans;
 use super::period::{Calendars, Period};
 use super::{FireReason, Range, Settled};
-use escapement_domain::tasks::state::Override;
 
 /// The recorded outcome of one occurrence.
 #[derive(Clone, Debug)]

@@ -1,10 +1,10 @@
 //! Audits and backups of the source and the target of a move.
 
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_base::codec::{self, Since};
 use escapement_domain::messages::record::Record;
 use escapement_domain::tenants::shard::{ShardRequest, ShardStep};
-use serde_json::json;
 use escapement_history::event_log::pack;
+use serde_json::json;
 
 use super::*;
 use crate::backup::{Backup, Contents, Events};

@@ -3,14 +3,14 @@
 //! Invariant: the terminal's zone never decides what a date means. A selected task's clock does, or else UTC.
 
 use clap::Args;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::system;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::Day;
-use escapement_domain::schedule::{BusinessClock, LocalClock};
 use escapement_responses::schedules::explanation::Explanation;
+use escapement_schedule::{BusinessClock, LocalClock};
 
 use super::time_input::parse_instant;
 

@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_audit::{Archive, AuditError, FetchedLogInfo, KnownChain, unframe_blocks};
+use escapement_base::identifier::TenantId;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::screen::note;
 use escapement_client::system;
-use escapement_domain::base::identifier::TenantId;
 use escapement_domain::messages::record::{ChainHead, Hash};
-use escapement_responses::audit::event::Chains;
-use escapement_store::{DiskFiles, SledStorage, StorageOptions};
 use escapement_history::event_log::{NewBase, StoredBase, put_block};
 use escapement_history::ports::{Files, Storage as _};
+use escapement_responses::audit::event::Chains;
+use escapement_store::{DiskFiles, SledStorage, StorageOptions};
 
 /// Response timeout, enough for several megabytes over a slow link.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);

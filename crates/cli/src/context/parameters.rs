@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::json::Json;
 use escapement_client::client::Request;
 use escapement_client::failure::Failure;
 use escapement_client::table::visible;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::json::Json;
 use escapement_task_files::tasks::typed_value;
 use serde_json::Value;
 

@@ -4,10 +4,10 @@ use std::fmt;
 use std::str::FromStr;
 
 use clap::Args;
+use escapement_base::identifier::TaskId;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::table::visible;
-use escapement_domain::base::identifier::TaskId;
 use escapement_responses::List;
 use escapement_responses::received::Task;
 

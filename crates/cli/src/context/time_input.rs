@@ -4,11 +4,11 @@
 //! Without an offset, the local time zone applies.
 
 use chrono::{Datelike as _, Days, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, TimeZone as _, Weekday};
+use escapement_base::timestamp::Timestamp;
 use escapement_client::system;
 use escapement_client::zone::Zone;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::schedule::local_time;
 use escapement_formats::duration::parse;
+use escapement_schedule::local_time;
 
 const ACCEPTED_FORMATS: &str = "expected a time such as 2026-03-01T02:00:00Z, 2026-03-01T02:00:00+01:00, 2026-03-01, \
                      '2026-03-01 02:00', 18:00, today, yesterday or tomorrow with an optional time, now, \

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, json_text, note, or_empty, short_time};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::zone::Zone;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::alerts::AlertTrial;
 use escapement_responses::received::Alert;
 use escapement_service::monitoring::alerts::{AlertMetric, AlertRule};

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use escapement_base::identifier::CommandId;
+use escapement_base::json::Json;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, instant, note, short_time};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::zone::Zone;
-use escapement_domain::base::identifier::CommandId;
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, TriggeredBy};
 use escapement_responses::received::Task;

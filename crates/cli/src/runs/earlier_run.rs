@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::braces;
+use escapement_base::json::Json;
 use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_domain::base::braces;
-use escapement_domain::base::json::Json;
 use escapement_domain::tasks::parameter_kinds::MASK;
 use escapement_domain::tasks::parameters::PREVIOUS_RESULT;
 use escapement_responses::executions::{Execution, TriggeredBy};

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use escapement_base::collecting::CollectTree as _;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, pairs, short_time};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::base::collecting::CollectTree as _;
 use escapement_responses::hooks::Hook;
 use escapement_service::runs::hooks::input::HookDefinition;
 

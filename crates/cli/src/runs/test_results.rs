@@ -9,6 +9,7 @@ use std::path::PathBuf;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
+use escapement_base::timestamp::Span;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
@@ -16,7 +17,6 @@ use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, json_text, note, or_dash, short_time};
 use escapement_client::table::{Narrow, Table, shortened, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::base::timestamp::Span;
 use escapement_responses::test_results::{FlakyTests, TestCase, TestCounts, TestHistory, TestResults};
 use escapement_service::runs::test_results::{CaseCounts, CaseGroup, CaseStatus};
 

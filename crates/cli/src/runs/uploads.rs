@@ -5,9 +5,9 @@ use std::io::Read as _;
 use std::path::Path;
 use std::time::Duration;
 
+use escapement_base::json::Json;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
-use escapement_domain::base::json::Json;
 use escapement_domain::tasks::parameter_kinds::FILE_BYTES_MAX;
 
 /// Enough for the largest file at 1 Mbit/s.

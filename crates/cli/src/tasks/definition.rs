@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::zone::Zone;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_task_files::tasks::{SCRIPT_FIELDS, defaults, minimal_fields};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

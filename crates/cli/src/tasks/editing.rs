@@ -7,11 +7,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use escapement_base::identifier::TaskId;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::response::{ApiResponse, WithJson};
 use escapement_client::system;
-use escapement_domain::base::identifier::TaskId;
 use escapement_responses::received::Task;
 use escapement_task_files::files::SourceFile;
 use serde_json::Value;

@@ -1,8 +1,8 @@
 //! `--on` and `--on-each`, which choose the hosts of a task or of a one-off command.
 
 use clap::Args;
+use escapement_base::collecting::CollectTree as _;
 use escapement_client::failure::Failure;
-use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::hosts::HostSelector;
 use serde_json::{Map, Value, json};
 

@@ -1,11 +1,11 @@
 //! `task pause`.
 
 use clap::Args;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, short_time};
 use escapement_client::zone::Zone;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::received::Task;
 use serde_json::json;
 

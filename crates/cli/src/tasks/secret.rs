@@ -6,12 +6,12 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
+use escapement_base::limits::SECRET_BYTES_MAX;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, pairs, short_time};
 use escapement_client::table::Table;
 use escapement_client::zone::Zone;
-use escapement_domain::base::limits::SECRET_BYTES_MAX;
 use escapement_responses::access::Secret;
 use escapement_service::admin::access::input::{SecretScope, SecretValue};
 use serde_json::json;

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::collecting::CollectTree as _;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{exact_time, json_text, or_dash, or_empty, pairs, short_time};
 use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::monitoring::monitor::QUEUE as PING_QUEUE;
 use escapement_domain::tasks::parameters::PREVIOUS_RESULT;
 use escapement_responses::OpenEnum;

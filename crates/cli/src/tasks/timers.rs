@@ -1,12 +1,12 @@
 //! `timer`: sets, cancels and lists the timers of a task.
 
 use clap::{Args, Subcommand};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, or_dash, short_time};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_formats::duration;
 use escapement_responses::received::Task;
 use escapement_responses::timers::Timer;

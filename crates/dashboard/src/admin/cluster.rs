@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::NodeId;
 use escapement_service::ServiceError;
 use escapement_service::context::cluster::{ClusterStatus, NodeStatus};
 

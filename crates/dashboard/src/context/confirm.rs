@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 
 use super::frame::{Frame, Visitor};
 

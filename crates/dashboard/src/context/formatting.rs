@@ -1,7 +1,7 @@
 //! Formats times, durations and statuses for the pages.
 
 use chrono::Timelike as _;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::Status;
 
 /// A formatted timestamp.

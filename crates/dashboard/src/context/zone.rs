@@ -8,9 +8,9 @@ use chrono_tz::{TZ_VARIANTS, Tz};
 use escapement_api::middleware::entry::Shared;
 use escapement_api::pages::cookie;
 use escapement_api::problem::Problem;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::schedule::local_time;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_formats::json::{ValidationError, unknown_name_error};
+use escapement_schedule::local_time;
 use serde::Deserialize;
 
 use super::formatting::{DisplayTime, format_rough_duration};

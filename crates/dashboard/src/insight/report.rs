@@ -3,7 +3,7 @@
 
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::ledger::Counts;
 use escapement_formats::json::ValidationError;
 use escapement_service::insight::reports::statistics::{

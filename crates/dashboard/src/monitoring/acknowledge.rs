@@ -8,7 +8,7 @@ use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
 use escapement_api::request::Report;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_service::monitoring::notifications::ProblemLink;
 use serde::Deserialize;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use actix_web::web::Form;
 use askama::Template;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::is_node_host;
 use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_security::Permission;

@@ -1,7 +1,7 @@
 //! The chart of the last hour, day or week, including the current column: successes above the axis, failures
 //! below.
 
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_service::context::read_models::{ExecutionQuery, QUARTER};
 

@@ -1,6 +1,6 @@
 //! The rows of the list of problems, each with the buttons and links that deal with it. The service decides what is a problem.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::hosts::is_node_host;
 use escapement_domain::monitoring::ledger::Verdict;
 use escapement_responses::open_problems::undone_work;

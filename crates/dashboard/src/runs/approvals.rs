@@ -4,7 +4,7 @@ use actix_web::http::StatusCode;
 use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::base::json::Json;
+use escapement_base::json::Json;
 use escapement_domain::executions::test_history::RESULTS_PATH;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::tasks::parameter_kinds::concealed;

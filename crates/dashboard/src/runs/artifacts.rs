@@ -2,7 +2,7 @@
 
 use askama::Template;
 use escapement_api::handlers::runs::executions::artifacts::respond_with_file;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::workflows::item_label;
 use escapement_service::runs::executions::artifacts::{ArtifactQuery, ArtifactView};
 

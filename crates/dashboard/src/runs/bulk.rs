@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::bulk_operation::{BulkAction, BulkOperation};
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::Status;

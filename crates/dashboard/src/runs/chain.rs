@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use escapement_api::request::Parameters;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_service::ServiceError;
 use escapement_service::context::read_models::ExecutionRow;

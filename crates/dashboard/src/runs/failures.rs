@@ -1,8 +1,8 @@
 //! The failed executions of a task, grouped by cause.
 
 use askama::Template;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_service::context::read_models::ExecutionQuery;
 use escapement_service::runs::executions::failure_groups::{FailureGroup, FailureGroups};

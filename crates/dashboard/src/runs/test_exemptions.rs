@@ -6,7 +6,7 @@ use actix_web::http::StatusCode;
 use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::test_exemption::Exemption;
 use escapement_formats::json::{self, ValidationError};
 use escapement_service::ServiceError;

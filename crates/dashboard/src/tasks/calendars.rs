@@ -1,9 +1,9 @@
 //! The list of calendars and their form.
 
 use escapement_api::problem::Problem;
-use escapement_domain::base::limits::CALENDARS_MAX;
-use escapement_domain::schedule::calendar::CalendarMode;
+use escapement_base::limits::CALENDARS_MAX;
 use escapement_responses::schedules::calendar::Calendar;
+use escapement_schedule::calendar::CalendarMode;
 use escapement_security::Permission;
 use escapement_service::tasks::schedules::calendar_input::{CalendarBody, calendar};
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 
 use askama::Template;
 use escapement_api::handlers::find_version;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_service::tasks::versions::DefinitionVersion;
 use escapement_service::{Caller, Consistency};
 

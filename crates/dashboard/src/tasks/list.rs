@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 
 use askama::Template;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::TaskId;
 use escapement_domain::executions::state::Status;
 use escapement_domain::starts::Hold;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 use escapement_service::tasks::listing::TaskFilter;
 use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder, TaskSurvey};
 use escapement_service::tasks::view::{TaskState, TaskView};

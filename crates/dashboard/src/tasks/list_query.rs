@@ -1,7 +1,7 @@
 //! The filters and order of the task list, as they appear in its URL.
 
 use escapement_api::request::Parameters;
-use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_service::tasks::condition::TaskCondition;
 use escapement_service::tasks::listing::TaskFilter;
 use escapement_service::tasks::survey::TaskOrder;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::Status;
 use escapement_domain::monitoring::ledger::Verdict;
 use escapement_service::context::read_models::ExecutionRow;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use actix_web::web::Form;
 use escapement_api::problem::Problem;
 use escapement_api::request::Parameters;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::tasks::state::PauseTerms;
 use escapement_formats::json::ValidationError;
 use escapement_service::ServiceError;

@@ -3,8 +3,8 @@
 use askama::Template;
 use escapement_api::middleware::forwarding::queue_details;
 use escapement_api::problem::Problem;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::monitor::QUEUE as PING_QUEUE;
 use escapement_domain::placement::rules::queue_counts::{QueueMetrics, Traffic};
 use escapement_security::Permission;

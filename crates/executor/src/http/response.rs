@@ -6,8 +6,8 @@
 use std::error::Error as _;
 use std::io;
 
-use escapement_domain::base::json::{Alteration, Json};
-use escapement_domain::base::template::first_line;
+use escapement_base::json::{Alteration, Json};
+use escapement_base::template::first_line;
 use escapement_formats::json;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use escapement_actors::ports::OutputStream;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::limits::RESULT_BYTES_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::NodeId;
+use escapement_base::limits::RESULT_BYTES_MAX;
+use escapement_base::timestamp::Span;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure};
-use escapement_domain::base::limits::FAILED_ITEMS_BYTES_MAX;
+use escapement_base::limits::FAILED_ITEMS_BYTES_MAX;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::executions::test_history::{mark_as_cases, names_cases};
 use serde::{Deserialize, Serialize};

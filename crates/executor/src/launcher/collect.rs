@@ -12,7 +12,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use escapement_domain::base::limits::{ARTIFACT_LIST_BYTES_MAX, ARTIFACT_PATH_BYTES_MAX, ARTIFACTS_MAX};
+use escapement_base::limits::{ARTIFACT_LIST_BYTES_MAX, ARTIFACT_PATH_BYTES_MAX, ARTIFACTS_MAX};
 use escapement_domain::executions::artifact;
 use escapement_formats::pattern::{ArtifactPattern, Positions};
 use nix::unistd::{Gid, Uid, setegid, seteuid};

@@ -10,7 +10,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use escapement_domain::base::limits::STEP_RESULTS_BYTES_MAX;
+use escapement_base::limits::STEP_RESULTS_BYTES_MAX;
 use rustix::fs::{Mode, OFlags};
 use rustix::process::{self, Pid, Signal, WaitStatus};
 

@@ -7,7 +7,7 @@ use std::cell::Cell;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use escapement_domain::base::limits::SECRET_BYTES_MAX;
+use escapement_base::limits::SECRET_BYTES_MAX;
 
 use super::*;
 

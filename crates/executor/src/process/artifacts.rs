@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactWriter, AttemptOrder};
-use escapement_domain::base::json::Json;
+use escapement_base::json::Json;
 use escapement_domain::executions::artifact;
 use escapement_domain::tasks::parameter_kinds::{FILES_DIRECTORY, ParameterKind};
 use futures::StreamExt as _;

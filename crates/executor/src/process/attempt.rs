@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptOrder, Finished, OutputStream};
-use escapement_domain::base::limits::STEP_RESULTS_BYTES_MAX;
+use escapement_base::limits::STEP_RESULTS_BYTES_MAX;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join, select};
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process};

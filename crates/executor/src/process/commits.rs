@@ -14,7 +14,7 @@ use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::AttemptEnd;
-use escapement_domain::base::json::Json;
+use escapement_base::json::Json;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::workflows::WorkspaceRun;

@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder};
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::executions::usage::Usage;
 use escapement_domain::tasks::script::Script;

@@ -16,7 +16,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 
 use escapement_actors::ports::{AttemptFailure, OutputStream};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::usage::Usage;
 use escapement_domain::tasks::action::{ProcessAction, ProcessLimits};
 use rustix::process::{Pid, Signal};

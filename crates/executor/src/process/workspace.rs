@@ -7,9 +7,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::{AttemptEnd, AttemptOrder, Finished};
-use escapement_domain::base::json::Json;
-use escapement_domain::base::template::as_text;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::json::Json;
+use escapement_base::template::as_text;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::workflows::{Workspace, WorkspaceRun};

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use escapement_domain::base::json::{Json, quoted};
-use escapement_domain::base::template::as_text;
+use escapement_base::json::{Json, quoted};
+use escapement_base::template::as_text;
 use escapement_domain::tasks::action::HttpAction;
 use escapement_domain::tasks::body_format::BodyFormat;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};

@@ -8,9 +8,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use escapement_domain::base::braces;
-use escapement_domain::base::json::Json;
-use escapement_domain::base::template::run_references;
+use escapement_base::braces;
+use escapement_base::json::Json;
+use escapement_base::template::run_references;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::tasks::action::{ContainerAction, HttpAction, ProcessAction};
 use escapement_domain::tasks::parameters::Parameter;
@@ -457,8 +457,8 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use escapement_domain::base::json::quoted;
-    use escapement_domain::base::limits::SECRET_BYTES_MAX;
+    use escapement_base::json::quoted;
+    use escapement_base::limits::SECRET_BYTES_MAX;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::json::Json;
-use escapement_domain::base::sparse_box::SparseBox;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::json::Json;
+use escapement_base::sparse_box::SparseBox;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::tasks::action::{
     Action, Completion, ContainerAction, HttpAction, ProcessAction, ProcessLimits,
@@ -13,7 +13,7 @@ use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::inputs;
 use escapement_domain::tasks::script::{InterpreterSource, Script};
 use escapement_domain::tasks::texts::{JSON_INPUTS, References};
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 use serde_json::{Value, json};
 
 use super::substitution::{Refusal, Substitution};

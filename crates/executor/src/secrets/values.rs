@@ -2,9 +2,9 @@
 //!
 //! Does not contain: their syntax, their encoding, or the references to secrets.
 
-use escapement_domain::base::json::Json;
-use escapement_domain::base::template::child;
-pub use escapement_domain::base::template::{ValueReference, value_references};
+use escapement_base::json::Json;
+use escapement_base::template::child;
+pub use escapement_base::template::{ValueReference, value_references};
 use escapement_formats::json::shown;
 
 /// Maximum number of fields that an error lists.

@@ -13,7 +13,7 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::artifact::{self, Artifact};
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::messages::record::Hash;

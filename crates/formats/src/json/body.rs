@@ -4,15 +4,15 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::rate::Rate;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::deadline::Deadline;
 use escapement_domain::monitoring::ledger::Day;
-use escapement_domain::schedule::calendar::{NamedDays, Window};
 use escapement_domain::tasks::definition::WorkKind;
 use escapement_domain::tasks::retry_on::Numbers;
+use escapement_schedule::calendar::{NamedDays, Window};
 use serde::Serialize;
 
 use super::{Field, raw};
@@ -172,7 +172,7 @@ macro_rules! string_enum {
             $($(#[$($variant_attribute)*])* #[serde(rename = $word)] $variant,)+
         }
 
-        impl ::escapement_domain::base::enum_names::EnumNames for $name {
+        impl ::escapement_base::enum_names::EnumNames for $name {
             const NAMES: &'static [(&'static str, Self)] = &[$(($word, Self::$variant)),+];
 
             fn word(self) -> &'static str {

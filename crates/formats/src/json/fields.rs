@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::enum_names::EnumNames;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::enum_names::EnumNames;
+use escapement_base::timestamp::{Span, Timestamp};
 
 use super::members::Prefix;
 use super::nearest::{shown, suggestion, unknown_name_error};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::spelling::typos_within;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::spelling::typos_within;
 
 use super::synonyms::synonym;
 

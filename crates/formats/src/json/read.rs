@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 
 use super::{Field, Node, PerMille, ValidationError, ValidationErrors};
 

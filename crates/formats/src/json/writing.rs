@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
-use escapement_domain::base::json::Tokens;
+use escapement_base::json::Tokens;
 
 pub(super) fn compact(text: &str) -> String {
     let mut written = String::with_capacity(text.len());

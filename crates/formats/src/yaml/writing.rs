@@ -2,7 +2,7 @@
 //!
 //! Invariant: written text is read back as the same value, also after a browser has submitted it.
 
-use escapement_domain::base::collecting::SharedSort as _;
+use escapement_base::collecting::SharedSort as _;
 use serde_json::{Map, Value};
 
 use crate::lines;

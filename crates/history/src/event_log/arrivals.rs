@@ -4,7 +4,7 @@
 //! Its first record shows the beginning. So does the replicated state, which also covers a hash chain that has no
 //! record yet or has lost its first file.
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::{ChainHead, Record};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::ShardFact;

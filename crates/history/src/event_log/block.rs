@@ -6,8 +6,8 @@
 //!
 //! The header of a copied record is stored as it was hashed, after a prefix with its position in this cluster.
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::encoding::codec::{self, CodecError};
+use escapement_base::codec::{self, CodecError};
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::{
     self, ChainHead, Hash, Record, RecordHeader, event_in, link, version_of,
 };

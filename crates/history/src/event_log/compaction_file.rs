@@ -11,9 +11,9 @@ use std::fmt;
 use std::io::{self, Read, Write};
 use std::sync::{Arc, OnceLock};
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::record::ChainHead;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 //!
 //! The deletion record ends its block, so everything to erase is in segments once that record is on disk.
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 
 use super::compaction_file::StoredBase;
 use super::{BlockStore, EventLog};

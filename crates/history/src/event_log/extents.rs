@@ -3,7 +3,7 @@
 
 use std::io;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::Hash;
 
 use super::EventLog;

@@ -1,7 +1,7 @@
 //! Appends blocks from a peer or a backup.
 
 use bytes::Bytes;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::Record;
 
 use super::EventLog;

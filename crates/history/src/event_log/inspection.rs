@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 
 use super::block;
 use super::compaction_file::StoredBase;

@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 
 use super::EventLog;
 use super::segments::{FullBlock, OpenBlockWrite, PendingWrite, Segments};

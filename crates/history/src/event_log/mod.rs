@@ -40,19 +40,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TenantId;
+use block::BlockReader;
+use chain::{Chain, Flushing};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::{ChainHead, Record};
 use parking_lot::{Mutex, RwLock};
+use segments::Segments;
+use stored::BlockStore;
 
 use crate::persistence::damage::{DamageList, is_damage};
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
 use crate::ports::{FileJob, Files, Storage, Tree, Write};
-use block::BlockReader;
-use chain::{Chain, Flushing};
-use segments::Segments;
-use stored::BlockStore;
 
 pub use self::compaction_file::{BaseChain, BaseHeader, NewBase, StoredBase};
 pub(crate) use self::compaction_file::{IncomingBase, read_part, write_part};

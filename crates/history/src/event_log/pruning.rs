@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::record::ChainHead;
 use escapement_domain::tenants::shard::ShardFact;
 use parking_lot::Mutex;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::{LogTime, Timestamp};
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{LogTime, Timestamp};
 use escapement_domain::messages::record::{Hash, Record};
 
 use super::EventLog;

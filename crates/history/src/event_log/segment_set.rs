@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 
 use crate::persistence::frames;
 use crate::persistence::keys::GROUP;

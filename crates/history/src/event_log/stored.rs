@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::ChainHead;
 
 use super::block::BlockReader;

@@ -1,6 +1,6 @@
 //! Verifies a tenant's whole hash chain one block at a time, so that the caller can pause between blocks.
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::{ChainHead, Record};
 
 use super::EventLog;

@@ -9,7 +9,7 @@
 
 use std::io;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_base::identifier::{ExecutionId, TenantId};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 

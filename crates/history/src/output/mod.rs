@@ -14,18 +14,18 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec;
+use escapement_actors::ports::{OutputChunk, OutputSink, OutputStore, OutputStream};
+use escapement_base::codec;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::error_line::{ErrorLine, LineDigest};
 use escapement_domain::executions::progress::{self, AttemptProgress, OutputProgress};
 use escapement_domain::messages::command::AttemptResult;
 use futures::future::BoxFuture;
+use packs::{LOST, Packs};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
-use packs::{LOST, Packs};
-use escapement_actors::ports::{OutputChunk, OutputSink, OutputStore, OutputStream};
 
 use crate::persistence::damage::DamageList;
 use crate::persistence::{ANY_SIZE, keys};

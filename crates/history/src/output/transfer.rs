@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::{CapturedOutput, ENCODED_LINE_BYTES, OutputCursor, OutputLine, OutputPage, Pack, PackKey};

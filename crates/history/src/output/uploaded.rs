@@ -3,11 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_actors::ports::{OutputChunk, OutputSink as _, OutputStream};
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::error_line::LineDigest;
 use futures::future::BoxFuture;
-use escapement_actors::ports::{OutputChunk, OutputSink as _, OutputStream};
 
 use super::{
     CapturedOutput, LINE_OVERHEAD_BYTES, LineStream, OUTPUT_BYTES_MAX, OVERRUN_NOTICE, SYSTEM_BYTES_MAX,

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

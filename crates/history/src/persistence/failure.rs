@@ -2,8 +2,8 @@
 
 use std::io;
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::record::Hash;
 
 /// The first position at which a hash chain is corrupt.

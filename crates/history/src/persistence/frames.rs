@@ -9,8 +9,8 @@
 
 use std::io;
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::planted::Bug;
+use escapement_base::identifier::TenantId;
+use escapement_base::planted::Bug;
 
 use crate::ports::{Cipher, Files};
 

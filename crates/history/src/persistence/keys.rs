@@ -2,8 +2,8 @@
 //!
 //! Every key of a tenant starts with its group and tenant id.
 
-use escapement_domain::base::identifier::{ExecutionId, GroupId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, GroupId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 
 /// The only Raft group.

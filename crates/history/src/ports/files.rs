@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use futures::future::BoxFuture;
 
 /// A blocking file operation.

@@ -6,7 +6,7 @@ mod storage;
 use std::io;
 
 use bytes::Bytes;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use futures::future::BoxFuture;
 
 pub use self::files::{Cipher, FileJob, Files};
@@ -27,4 +27,3 @@ pub trait History: Send + Sync + 'static {
     /// Any transport error, or the snapshot no longer exists. Restart from the first chunk.
     fn fetch_base(&self, piece: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>>;
 }
-

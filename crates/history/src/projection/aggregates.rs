@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::encoding::codec::{self, CodecError, Since};
+use escapement_base::codec::{self, CodecError, Since};
+use escapement_base::collecting::CollectTree as _;
 use escapement_domain::executions::state::Status;
 use escapement_domain::executions::usage::Usage;
 use serde::{Deserialize, Serialize};

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
 use escapement_domain::executions::state::Holder;
 use escapement_domain::hosts::AgentEvent;
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::Status;
 

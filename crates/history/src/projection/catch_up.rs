@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::{ChainHead, Record};
 
 use crate::event_log::EventLog;

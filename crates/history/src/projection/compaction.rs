@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::codec;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TenantId;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec;
 use escapement_domain::messages::record::ChainHead;
 use escapement_domain::state::ClusterState;
 use futures::future::BoxFuture;

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use escapement_actors::local_replica::LocalReplica;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use escapement_actors::local_replica::LocalReplica;
 
 use super::models::{Models, checkpoints};
 use crate::event_log::EventLog;

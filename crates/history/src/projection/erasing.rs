@@ -13,9 +13,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use escapement_domain::state::Deletion;
 
 use super::compaction::CompactionSnapshot;

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec;
 use escapement_domain::messages::record::{ChainHead, link};
 use serde::{Deserialize, Serialize};
 

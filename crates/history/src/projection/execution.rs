@@ -7,9 +7,9 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{self, CodecError, Since};
+use escapement_base::codec::{self, CodecError, Since};
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::artifact::{self, Artifact};
 use escapement_domain::executions::error_line::LineDigest;
 use escapement_domain::executions::failure::FailureClass;

@@ -15,9 +15,9 @@ use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

@@ -6,8 +6,8 @@
 //! Invariant: memory does not grow with the number of causes. A first pass selects the frequent ones, and a second counts them
 //! exactly.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::cause::Cause;
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::Status;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use actix::Actor;
 use bytes::Bytes;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_actors::local_replica::LocalReplica;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::record::{ChainHead, Record};
 use escapement_domain::tasks::state::Stream;
 use futures::future::BoxFuture;
-use escapement_actors::local_replica::LocalReplica;
 
 use super::aggregates::ExecutionAggregates;
 use super::core::Core;

@@ -6,9 +6,9 @@
 use std::pin::Pin;
 use std::time::Duration;
 
+use escapement_actors::local_replica::Applied;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Sleep, sleep};
-use escapement_actors::local_replica::Applied;
 
 /// Maximum entries received before the pipeline handles other work.
 const BATCH_ENTRIES_MAX: usize = 64;
@@ -73,8 +73,8 @@ impl Intake {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::TenantId;
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::identifier::TenantId;
+    use escapement_base::timestamp::Timestamp;
     use escapement_domain::messages::event::Event;
     use escapement_domain::messages::record::{Hash, Record, RecordHeader};
     use futures::FutureExt as _;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_domain::monitoring::ledger::Key;
 
 const PREFIX: &[u8] = b"ledger";

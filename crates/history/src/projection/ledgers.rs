@@ -9,9 +9,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::CodecError;
+use escapement_base::codec::CodecError;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::ledger::{Key, Ledger, Reader, Source};
 use escapement_domain::state::ClusterState;

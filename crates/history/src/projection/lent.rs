@@ -1,6 +1,6 @@
 //! The end of a lent attempt. Its host may report it hours later, so the time of the record is not used.
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 

@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 
 use super::aggregates::ExecutionAggregates;
 use super::executions::{Flush, Transition};

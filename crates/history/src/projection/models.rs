@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::TenantId;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use bytes::Bytes;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::planted::Bug;
+use escapement_actors::local_replica::Applied;
+use escapement_base::identifier::TenantId;
+use escapement_base::planted::Bug;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::record::{ChainHead, Record};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
-use escapement_actors::local_replica::Applied;
 
 use self::fetching::Fetched;
 use super::catch_up::CatchUp;

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::record::ChainHead;
 
 use super::compaction::CompactionSnapshot;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::executions::state::CancelCause;
 use escapement_domain::messages::event::{GiveUpCause, RequeueCause};
 use serde::{Deserialize, Serialize};

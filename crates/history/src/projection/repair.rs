@@ -7,8 +7,8 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use escapement_base::identifier::TenantId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TenantId;
 use parking_lot::Mutex;
 
 use super::compaction::{decode_base, read_base};

@@ -4,8 +4,8 @@
 //! on a replica, so the state hash equals the live replica's at the same point. A pruned log is replayed from
 //! its compaction snapshot. If events were erased, the hashes are not comparable.
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::{LogTime, Timestamp};
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{LogTime, Timestamp};
 use escapement_domain::messages::record::{Record, RecordHeader};
 use escapement_domain::state::ClusterState;
 

@@ -10,10 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use escapement_base::codec;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec;
 use escapement_domain::executions::state::Status;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;

@@ -6,10 +6,10 @@
 
 use std::io;
 
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::compaction::decode_base;

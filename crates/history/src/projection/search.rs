@@ -10,7 +10,7 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::executions::cause::Cause;
 use escapement_domain::executions::error_line::LineDigest;
 use escapement_domain::executions::filter::ExecutionFilter;

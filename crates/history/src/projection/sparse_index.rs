@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::{Hash, Record};
 use escapement_domain::starts::StartEvent;

@@ -1,8 +1,8 @@
 //! When an execution really started. A grant is only an offer: a host accepts it later or never, and a worker may return it. A
 //! workflow does nothing until one of its steps starts.
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::{Holder, Status};
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::messages::event::Event;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::inputs::{ExecutionInputs, StartOptions};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::record::RecordHeader;

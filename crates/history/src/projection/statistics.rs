@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{self, CodecError};
+use escapement_base::codec::{self, CodecError};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use serde::{Deserialize, Serialize};
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::event::Event;
 use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};

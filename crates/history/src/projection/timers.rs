@@ -1,6 +1,6 @@
 //! Finds the executions of timers by task and key. The replicated state forgets a timer when it fires.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::executions::state::Occurrence;
 
 use super::execution::ExecutionRow;

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::limits::CALL_DEPTH_MAX;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::CALL_DEPTH_MAX;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::messages::record::{Hash, Record};
 use escapement_domain::tasks::sealed::Sealed;

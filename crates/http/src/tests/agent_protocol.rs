@@ -1,7 +1,7 @@
 //! Joining, and what an agent's key opens.
 
 use actix_web::http::Method;
-use escapement_domain::encoding::codec::VERSION;
+use escapement_base::codec::VERSION;
 use escapement_security::agent_credentials::AgentKey;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! Bulk retries and cancellations.
 
 use actix_web::http::Method;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use serde_json::{Value, json};

@@ -16,7 +16,7 @@ mod sizes;
 mod totals;
 
 use actix_web::http::Method;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};

@@ -1,8 +1,8 @@
 //! The execution API and the event log.
 
 use actix_web::http::Method;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::command::Programs;
 use escapement_domain::state::ClusterState;
 use escapement_security::Role;
@@ -44,7 +44,7 @@ async fn an_execution_is_returned_in_the_documented_shape() {
     api.node.advance(1_000);
     api.node.succeed(id_of(&running));
     let done = show(&api, &running).await;
-    let at = |millis: i64| json!(escapement_domain::base::timestamp::Timestamp(NOW.0 + millis).to_string());
+    let at = |millis: i64| json!(escapement_base::timestamp::Timestamp(NOW.0 + millis).to_string());
     let expected = json!({
         "id": running["id"], "task_id": task["id"], "task_name": task["name"],
         "run_id": running["id"], "task_version": 1, "tenant": "acme", "trigger": "schedule",

@@ -1,8 +1,8 @@
 //! Why a task ran, or did not.
 
 use actix_web::http::Method;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use escapement_service::testing::NOW;

@@ -1,7 +1,7 @@
 //! Reconciliation of fires through the API.
 
 use actix_web::http::Method;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use escapement_service::testing::NOW;

@@ -1,7 +1,7 @@
 //! The API for pools, limits, breakers, queues and priorities.
 
 use actix_web::http::Method;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::messages::command::{AttemptOutcome, Programs, Request};
 use escapement_domain::placement::BreakerState;
 use escapement_security::Role;
@@ -224,7 +224,7 @@ async fn a_breaker_opens_on_failures_and_can_be_set_manually() {
     assert!(text(&show(&api, &waits).await, "waiting_for").contains("its circuit breaker is open"));
     let breakers = api.get("/api/breakers").await.expect(200);
     let expected = json!({ "key": "builtin", "state": "open", "failures": 2, "probe": null, "waiting": 1,
-                           "open_until": NOW.plus(escapement_domain::base::timestamp::Span::seconds(30)).to_string(),
+                           "open_until": NOW.plus(escapement_base::timestamp::Span::seconds(30)).to_string(),
                            "changed_at": NOW.to_string() });
     assert_eq!(items(&breakers), [expected]);
     let closed = put(&api, "/api/breakers/builtin", &json!({ "state": "closed" })).await.expect(200);

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use actix_web::http::Method;
 use escapement_actors::intent::Intent;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::executions::state::Execution;
 use escapement_domain::hosts::{AgentEnd, AgentId, AgentReport, AgentRequest, AttemptUpdate, JoinToken};

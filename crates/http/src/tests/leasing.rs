@@ -1,7 +1,7 @@
 //! The API as external workers see it.
 
 use actix_web::http::Method;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_security::{Keys, Role};
 use escapement_service::testing::NOW;
 use escapement_telemetry::Metrics;

@@ -142,7 +142,7 @@ impl Api {
         let node = TestNode::start();
         node.scheduler(escapement_domain::messages::command::Request::AdoptFormat {
             version,
-            since: escapement_domain::encoding::codec::Since,
+            since: escapement_base::codec::Since,
         });
         Self::on(node, Keys::from_bytes(SECRET).expect("a key"), None, Site::default())
     }

@@ -1,7 +1,7 @@
 //! Rights apply to what really runs and to who really asks, not to a stand-in.
 
 use actix_web::http::Method;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::command::Programs;
 use escapement_security::{CustomRole, Role};
 use escapement_service::testing::NOW;

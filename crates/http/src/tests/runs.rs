@@ -1,7 +1,7 @@
 //! Runs of chains: reading them with their steps, and cancelling and retrying them as a whole.
 
 use actix_web::http::Method;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use serde_json::{Value, json};

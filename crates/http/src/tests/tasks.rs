@@ -1,7 +1,7 @@
 //! The task API.
 
 use actix_web::http::Method;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_security::Role;
 use escapement_service::testing::NOW;
 use serde_json::{Value, json};

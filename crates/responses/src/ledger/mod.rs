@@ -6,9 +6,9 @@ pub mod rerun;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::{Counts, Day, Entry, TaskDays, Verdict};
 use escapement_service::tasks::ledger::LedgerView;
 use serde::{Deserialize, Serialize};

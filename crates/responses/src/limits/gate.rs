@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_domain::placement::{self, ConcurrencyLimit};
 use escapement_formats::string_enum;
 use escapement_service::workers::limits::breakers::BreakerView;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_service::workers::limits::memory::MemoryView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

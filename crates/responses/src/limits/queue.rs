@@ -1,6 +1,6 @@
 //! Response types for queues.
 
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::placement::rules::queue_counts::{QueueMetrics, Traffic};
 use escapement_service::workers::limits::queues::{QueueDetails, QueueView};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! Response types for calendars.
 
-use escapement_domain::schedule::calendar as domain;
+use escapement_schedule::calendar as domain;
 use escapement_service::tasks::schedules::calendar_input::CalendarBody;
 use escapement_service::tasks::schedules::calendars::CalendarView;
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! When a task fires next, and why it fired or did not.
 
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::schedule::{DisplayedInstant, LocalClock};
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::TaskId;
+use escapement_schedule::{DisplayedInstant, LocalClock};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -1,7 +1,7 @@
 //! Response types for changes to single occurrences, and for backfills.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::tasks::state::Override;
 use escapement_service::tasks::schedules::backfills::BackfillView;

@@ -1,6 +1,6 @@
 //! Response types for atomic changes to several tasks.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_service::tasks::apply::AppliedTasks;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

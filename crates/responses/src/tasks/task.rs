@@ -1,6 +1,6 @@
 //! Response types for tasks.
 
-use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_domain::tasks::state::LastExecution as DomainLastExecution;
 use escapement_formats::string_enum;
 use escapement_service::tasks::by_name::{PlannedChange, PlannedTask};

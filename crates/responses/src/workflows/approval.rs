@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::tasks::parameter_kinds::concealed;
 use escapement_service::context::error::RecordedDecision;
 use escapement_service::runs::workflows::approvals::{ApprovalReview, ReviewedArtifact};

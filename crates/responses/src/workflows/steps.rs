@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_domain::executions::state::Status as DomainStatus;
 pub use escapement_domain::workflows::item_label;
 use escapement_service::context::read_models::ExecutionRow;

@@ -13,7 +13,7 @@ use crate::description::{MONTHS, ORDINALS, TIMES_MAX, WEEKDAYS, joined};
 use crate::timezone;
 
 /// Returns a sentence such as `every 2 weeks on Friday at 09:00, starting 2027-01-01, Berlin time`.
-pub(in crate) fn describe_rule(rule: &str, start: Option<&str>, zone: &str) -> String {
+pub(crate) fn describe_rule(rule: &str, start: Option<&str>, zone: &str) -> String {
     let Ok(source) = Source::parse(rule, start, zone) else {
         return format!("at times that cannot be read from `{rule}`");
     };

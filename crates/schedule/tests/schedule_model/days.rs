@@ -2,9 +2,9 @@
 
 use chrono::{Datelike, Days, NaiveDate, TimeDelta};
 use chrono_tz::Tz;
-use proptest::prelude::*;
 use escapement_base::timestamp::Timestamp;
 use escapement_schedule::trigger::Dst;
+use proptest::prelude::*;
 
 use super::schedule;
 

@@ -8,11 +8,11 @@
 
 use chrono::{DateTime, Offset, TimeZone, Utc};
 use chrono_tz::Tz;
-use proptest::strategy::{Strategy, ValueTree};
-use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use escapement_base::timestamp::Timestamp;
 use escapement_schedule::Schedule;
 use escapement_schedule::trigger::{Dst, Fold, Gap};
+use proptest::strategy::{Strategy, ValueTree};
+use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
 use super::fields::{Fields, fields};
 use super::schedule;

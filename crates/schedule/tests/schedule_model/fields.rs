@@ -1,8 +1,8 @@
 //! The five fields of crontab(5): parsed, generated at random, and matched against local times.
 
 use chrono::{Datelike, NaiveDate, NaiveDateTime, Timelike};
-use proptest::prelude::*;
 use escapement_schedule::trigger::{Dst, Fold, Gap};
+use proptest::prelude::*;
 
 /// A field's text and the values that it names.
 #[derive(Clone, Debug)]

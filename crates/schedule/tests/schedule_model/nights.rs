@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use chrono::{DateTime, LocalResult, NaiveDateTime, Offset, TimeDelta, TimeZone, Utc};
 use chrono_tz::Tz;
-use proptest::prelude::*;
 use escapement_base::timestamp::Timestamp;
 use escapement_schedule::trigger::{Dst, Fold, Gap};
+use proptest::prelude::*;
 
 use super::fields::{Fields, dst, fields};
 use super::schedule;

@@ -3,8 +3,8 @@
 use escapement_base::codec::{self, Since};
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::Timestamp;
-use escapement_schedule::{LocalClock, Schedule, ScheduleError, describe};
 use escapement_schedule::trigger::{Dst, Fold, Gap, Syntax, Trigger};
+use escapement_schedule::{LocalClock, Schedule, ScheduleError, describe};
 
 /// A Friday.
 const START: Option<&str> = Some("2027-01-01T09:00:00");

@@ -1,10 +1,10 @@
 //! Intervals never drift, and jitter is a number that its task and instant alone decide.
 
-use proptest::prelude::*;
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::{Span, Timestamp};
-use escapement_schedule::{Schedule, jitter_of};
 use escapement_schedule::trigger::Trigger;
+use escapement_schedule::{Schedule, jitter_of};
+use proptest::prelude::*;
 
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]

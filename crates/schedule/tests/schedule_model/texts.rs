@@ -1,10 +1,10 @@
 //! Arbitrary text is either compiled or rejected, and never causes a panic.
 
-use proptest::prelude::*;
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::Timestamp;
-use escapement_schedule::{Schedule, describe};
 use escapement_schedule::trigger::{Dst, Syntax, Trigger};
+use escapement_schedule::{Schedule, describe};
+use proptest::prelude::*;
 
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]

@@ -1,6 +1,5 @@
 //! Tests of every key type, and of the known token forgery techniques.
 
-use jsonwebtoken::jwk::JwkSet;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
@@ -8,7 +7,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
+use jsonwebtoken::jwk::JwkSet;
 
 use super::super::permission::Role;
 use super::*;

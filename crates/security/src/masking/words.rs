@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 use escapement_domain::tasks::parameter_kinds::MASK;
 
 use crate::credentials::{is_credential_name, is_secret_header};

@@ -11,9 +11,9 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::executions::state::Execution;
 use escapement_domain::messages::command::{AttemptOutcome, Request};

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
+use escapement_base::limits::ACTIVITIES_PER_COMMAND_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::limits::ACTIVITIES_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::{Idempotency, Request};
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tenants::activity::{Activity, ActivityKind};

@@ -1,7 +1,7 @@
 //! Refuses a command before it is submitted, if its tenant has reached the quota of storage or the limit of memory.
 
 use escapement_actors::intent::Intent;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::messages::command::{Client, Request};
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::starts::hook::HookRequest;

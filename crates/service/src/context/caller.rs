@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_domain::messages::command::Idempotency;
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_security::{Permission, Principal};

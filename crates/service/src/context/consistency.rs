@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use escapement_actors::intent::SubmitError;
+use escapement_base::planted::Bug;
 use escapement_boxed::boxed;
-use escapement_domain::base::planted::Bug;
 
 use super::caller::Consistency;
 use crate::Service;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::SubmitError;
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::encoding::codec::CodecError;
+use escapement_base::codec::CodecError;
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId};
 use escapement_domain::messages::event::SkipReason;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::tasks::plan::TimetableError;

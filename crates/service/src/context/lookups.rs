@@ -5,8 +5,8 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

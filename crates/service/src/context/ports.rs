@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use escapement_actors::ports::{ArtifactKey, ArtifactStore};
-use escapement_domain::base::identifier::{ExecutionId, NodeId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, NodeId};
+use escapement_base::timestamp::Timestamp;
 use escapement_executor::{CallbackMessage, CallbackResponse, LeaseToken};
+use escapement_history::output::CapturedOutput;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use escapement_history::output::CapturedOutput;
 
 use crate::Service;
 use crate::context::cluster::ClusterError;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::tenants::rules::security::StoredApiKey;
 use escapement_domain::tenants::security::{KeyLimits, Suspension};
 use escapement_security::grants::GrantedRole;

@@ -8,26 +8,31 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::messages::record::ChainHead;
 use escapement_domain::monitoring::ledger::Reader;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::state::Stream;
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
 use escapement_history::event_log::PruneGuard;
 use escapement_history::output::{OutputBatch, OutputPosition};
 use escapement_history::persistence::{DamagedPart, Failure, HashChainError, HashChainErrorKind};
 use escapement_history::projection::{CauseCounts, Match, Matches, Projections, SearchStep};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 
 use crate::context::ports::{FileCopy, StoredFile};
 
 pub use escapement_history::event_log::EventPage;
 pub use escapement_history::output::{LineStream, OutputCursor, OutputLine, OutputPage};
-pub use escapement_history::projection::{AttemptEnding, AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, ExecutionAggregates, ExecutionMetrics, ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, Mark, MarkedPage, MillisHistogram, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics, StepRounds, StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow};
+pub use escapement_history::projection::{
+    AttemptEnding, AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, ExecutionAggregates,
+    ExecutionMetrics, ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, Mark, MarkedPage,
+    MillisHistogram, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics, StepRounds,
+    StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
+};
 
 /// Why this node cannot read history. Use another node.
 #[derive(Debug, thiserror::Error)]

@@ -72,7 +72,7 @@ fn reworded_detail(detail: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::encoding::codec::Since;
+    use escapement_base::codec::Since;
 
     use super::*;
     use crate::ServiceError;

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use escapement_domain::tasks::parameter_kinds::Upload;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;

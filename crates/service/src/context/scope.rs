@@ -10,7 +10,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_domain::dependencies::by_date::DateEvent;
 use escapement_domain::hosts::Hosts;
 use escapement_domain::messages::event::Event;

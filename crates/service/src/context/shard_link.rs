@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::Location;

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ArtifactKey, ArtifactRange};
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_domain::messages::command::Idempotency;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::tenants::session::SessionId;
 use escapement_domain::tenants::shard::{ShardRejection, ShardRequest};
 use escapement_executor::{CallbackMessage, LeaseToken};
-use serde::{Deserialize, Serialize};
 use escapement_history::output::OutputPosition;
+use serde::{Deserialize, Serialize};
 
 use crate::context::error::ServiceError;
 

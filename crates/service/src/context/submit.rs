@@ -2,7 +2,7 @@
 
 use escapement_actors::intent::{Intent, Submission};
 use escapement_actors::pool;
-use escapement_domain::base::identifier::{CommandId, TaskId};
+use escapement_base::identifier::{CommandId, TaskId};
 use escapement_domain::messages::command::{Client, Idempotency, Request};
 use escapement_domain::messages::response::Accepted;
 use escapement_formats::json::ValidationError;

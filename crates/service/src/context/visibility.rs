@@ -1,7 +1,7 @@
 //! Applies a caller's [scopes](super::scope) to the tasks and executions that a request names by id.
 
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::dependencies::by_date::RerunRejection;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::tasks::action::Action;

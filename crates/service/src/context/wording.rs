@@ -1,6 +1,6 @@
 //! Lists of names, and times, in messages.
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 
 /// Joins the first `most` names with commas, and counts the others.
 pub(crate) fn listed(names: impl ExactSizeIterator<Item = impl ToString>, most: usize) -> String {

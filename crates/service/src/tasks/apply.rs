@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
 use escapement_actors::task::parts;
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::BULK_TASKS_MAX;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::BULK_TASKS_MAX;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Changed;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::ClusterState;

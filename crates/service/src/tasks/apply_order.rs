@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::TaskChangeRequest;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::state::Task;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::ValidationError;
+use escapement_schedule::trigger::Trigger;
 use escapement_task_files::tasks::placed_calls;
 
 use crate::Caller;

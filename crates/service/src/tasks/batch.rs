@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Intent, TaskChangeRequests};
 use escapement_actors::task::dry_run;
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_domain::messages::command::Changed;
 use escapement_domain::messages::response::{Accepted, Rejection};
 use escapement_formats::json::ValidationError;

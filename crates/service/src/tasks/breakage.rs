@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::{TaskChangeRequest, TaskChangeRequests};
+use escapement_base::braces;
+use escapement_base::identifier::TaskId;
+use escapement_base::json::Json;
 use escapement_boxed::boxed;
-use escapement_domain::base::braces;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::json::Json;
 use escapement_domain::executions::state::{Execution, Status};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::action::Action;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::{Author, Definition};
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, ApiKey, KeyLimits};
@@ -268,9 +268,9 @@ impl TaskService<'_> {
 mod tests {
     use escapement_actors::dispatcher::order_of;
     use escapement_actors::intent::{Draft, Intent};
-    use escapement_domain::base::identifier::TaskId;
-    use escapement_domain::encoding::codec::Since;
-    use escapement_domain::tasks::trigger::Trigger;
+    use escapement_base::codec::Since;
+    use escapement_base::identifier::TaskId;
+    use escapement_schedule::trigger::Trigger;
     use serde_json::json;
 
     use super::*;

@@ -8,10 +8,10 @@
 
 use escapement_actors::intent::{Draft, Intent};
 use escapement_actors::task::parts;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::{BULK_TASKS_MAX, IDEMPOTENCY_WINDOW};
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::{BULK_TASKS_MAX, IDEMPOTENCY_WINDOW};
-use escapement_domain::base::timestamp::Span;
 use escapement_domain::messages::command::{Idempotency, Request};
 use escapement_domain::messages::record::Hash;
 use escapement_domain::messages::response::{Accepted, Rejection};

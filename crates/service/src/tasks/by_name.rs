@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Definition;

@@ -2,9 +2,9 @@
 
 use std::borrow::{Borrow, Cow};
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::scheduling_rules::Timing;
 use escapement_domain::tasks::state::Task;

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Span;
 use escapement_domain::dependencies::rules::chains::WorkflowRun;
 use escapement_domain::executions::state::{Execution, Stage};
 use escapement_domain::monitoring::ledger::Standing;

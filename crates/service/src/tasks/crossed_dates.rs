@@ -1,10 +1,10 @@
 //! Warns of the occurrences that a change of a task's `business_days` repeats or loses.
 
-use escapement_domain::schedule::BusinessDays;
 use escapement_domain::tasks::date_changes::Crossing;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::state::Task;
+use escapement_schedule::BusinessDays;
 
 use super::TaskService;
 use crate::context::caller::Caller;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::TaskChangeRequest;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
 use escapement_domain::tasks::definition::Definition;
 use escapement_formats::json::ValidationError;
 use escapement_task_files::tasks::date_errors;

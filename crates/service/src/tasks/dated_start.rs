@@ -1,7 +1,7 @@
 //! Gives a manual start its dates. One for a business date also gets its scheduled time, unless it would repeat work.
 
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::json::Json;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::starts::NewJob;

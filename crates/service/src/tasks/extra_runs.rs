@@ -1,6 +1,6 @@
 //! Finds the extra runs whose outcomes say nothing about the health of their tasks.
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_base::identifier::{ExecutionId, TenantId};
 
 use super::TaskService;
 use crate::context::read_models::ExecutionRow;

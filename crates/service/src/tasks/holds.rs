@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::executions::state::Execution;
 use escapement_domain::starts::{Hold, StartRequest};
 use escapement_domain::state::ClusterState;

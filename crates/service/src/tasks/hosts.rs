@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::hosts::{
     Agent, HostRequirement, HostSelector, KUBERNETES_FACT, agent_id, is_node_host,
 };

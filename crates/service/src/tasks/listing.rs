@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::hosts::{Agent, HostSelector, agent_id};
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::tasks::definition::WorkKind;
 use escapement_domain::tasks::rules::bloom_index::BloomQuery;
 use escapement_domain::tasks::state::Task;
+use escapement_schedule::calendar::Calendar;
 use escapement_security::Permission;
 
 use super::TaskService;

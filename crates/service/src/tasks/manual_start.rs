@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Accepted;

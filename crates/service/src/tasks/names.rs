@@ -3,7 +3,7 @@
 //! The state machine refuses a taken name too, but its rejection names the task. Slugs of monitors need not be unique, and a second
 //! monitor with a slug breaks every ping that uses it.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::monitoring::monitor::{grace_of, slug_of};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Definition;

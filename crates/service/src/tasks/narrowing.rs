@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::limits::HOST_NAMES_BYTES_MAX;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::HOST_NAMES_BYTES_MAX;
 use escapement_domain::hosts::{HostSelector, Labels, agent_id};
 use escapement_domain::starts::StartSource;
 use escapement_domain::tasks::definition::Definition;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::state::Task;

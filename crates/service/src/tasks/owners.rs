@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::state::Task;

@@ -1,11 +1,11 @@
 //! Previews the schedule of a definition that has not been saved.
 
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::schedule::{DisplayedInstant, LocalClock};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::{Timetable, TimetableError};
+use escapement_schedule::{DisplayedInstant, LocalClock};
 use escapement_security::Permission;
 
 use super::TaskService;

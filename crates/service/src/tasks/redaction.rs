@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::tasks::action::Action;
@@ -238,8 +238,8 @@ pub fn texts_with_secrets(action: &Action) -> Vec<(String, String)> {
 mod tests {
     use escapement_domain::tasks::action::{HttpAction, ProcessAction};
     use escapement_domain::tasks::script::{InterpreterSource, Script};
-    use escapement_domain::tasks::trigger::Trigger;
     use escapement_domain::workflows::{Step, StepWork};
+    use escapement_schedule::trigger::Trigger;
 
     use super::*;
 
@@ -352,7 +352,7 @@ mod tests {
             let mut action = Action::Process(ProcessAction::new("/bin/true"));
             action.change_setup(|it| it.workspace.get_or_insert_default().git = Some(url.into()));
             let steps = names.iter().map(|name| Step::new(*name, StepWork::Action(action.clone())));
-            Action::Workflow { steps: steps.collect(), since: escapement_domain::encoding::codec::Since }
+            Action::Workflow { steps: steps.collect(), since: escapement_base::codec::Since }
         };
         let url = "https://tok3n@h/{{parameters.a}}@b";
         let masked = "https://***@h/{{parameters.a}}@b";

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::workflows::WorkflowRejection::{CallCycle, CallDepth};
 use escapement_formats::json::{ValidationError, escaped};
+use escapement_schedule::trigger::Trigger;
 use escapement_task_files::tasks::placed_calls;
 
 use crate::context::error::ServiceError;

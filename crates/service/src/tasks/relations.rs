@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::schedule::FindCalendar;
+use escapement_base::identifier::TaskId;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::listening::Listening;
 use escapement_domain::tasks::rules::bloom_index::BloomQuery;
 use escapement_domain::workflows::{Approval, Step};
 use escapement_formats::json::ValidationError;
+use escapement_schedule::FindCalendar;
 use escapement_task_files::tasks::{errors_among_others, placed_calls};
 
 use super::TaskService;

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use escapement_actors::intent::Intent;
 use escapement_actors::ports::{AttemptOrder, Entropy};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::json::Json;
-use escapement_domain::base::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::TaskId;
+use escapement_base::json::Json;
+use escapement_base::limits::PARAMETER_VALUES_BYTES_MAX;
 use escapement_domain::dependencies::rules::chains::AttemptValues;
-use escapement_domain::encoding::codec::{self, Since};
 use escapement_domain::messages::command::Request;
 use escapement_domain::starts::NewJob;
 use escapement_domain::tasks::parameter_kinds::{

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, Intent};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::{Accepted, Rejection};
-use escapement_domain::schedule::calendar::Calendar;
-use escapement_domain::schedule::{DisplayedInstant, LocalClock};
 use escapement_domain::tasks::coming::Fires;
 use escapement_domain::tasks::state::{PauseTerms, Task};
 use escapement_formats::json::Node;
+use escapement_schedule::calendar::Calendar;
+use escapement_schedule::{DisplayedInstant, LocalClock};
 use escapement_security::Permission;
 use escapement_task_files::tasks::{RequestedState, ValidatedTask};
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::json;
+use escapement_base::json;
 use escapement_formats::json::{Node, ValidationError};
 use escapement_task_files::tasks::written_pointer;
 

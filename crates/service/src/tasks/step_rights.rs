@@ -3,7 +3,7 @@
 //! Host labels are checked against a step's selector and not against the hosts that match now, so the limit also holds
 //! for agents that join or are relabelled later. The host itself checks the program, its user and its directory.
 
-use escapement_domain::base::collecting::SharedSort as _;
+use escapement_base::collecting::SharedSort as _;
 use escapement_domain::hosts::Hosts;
 use escapement_domain::tasks::definition::Definition;
 use escapement_formats::json::ValidationError;

@@ -5,7 +5,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::tasks::definition::Definition;
 use escapement_formats::json::{Node, ValidationError};
 use escapement_task_files::tasks::{TaskNames, complete_successor, loses_inherited_zone, zone_of};

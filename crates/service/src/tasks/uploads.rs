@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_actors::concurrency::join_few;
 use escapement_actors::ports::{ArtifactKey, ArtifactWriter};
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Span;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::starts::{NewJob, StartSource};
 use escapement_domain::tasks::parameter_kinds::{FILE_BYTES_MAX, ParameterKind, Upload};

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::PauseCause;
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::tasks::coming::Fires;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::name::HIDDEN_NAME;
 use escapement_domain::tasks::state::{LastExecution, PauseTerms, Phase, Task};
+use escapement_schedule::calendar::Calendar;
 
 use super::TaskService;
 pub use super::offline::LoanView;

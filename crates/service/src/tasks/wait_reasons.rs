@@ -1,18 +1,18 @@
 //! Derives from the state what a task is currently waiting for.
 
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::dependencies::rules::chains::WorkflowRun;
 use escapement_domain::executions::state::{Execution, Stage};
 use escapement_domain::placement::{ConcurrencyLimit, WaitsFor};
-use escapement_domain::schedule::jitter_of;
 use escapement_domain::starts::Hold;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Overlap;
 use escapement_domain::tasks::scheduling_rules::{Requirement, Timing};
 use escapement_domain::tasks::state::{Phase, Task};
 use escapement_domain::workflows::Plan;
+use escapement_schedule::jitter_of;
 
 use super::hosts::obstacle;
 use crate::context::caller::Caller;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::json::Json;
+use escapement_base::limits::REDEFINED_BYTES_MAX;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::json::Json;
-use escapement_domain::base::limits::REDEFINED_BYTES_MAX;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::{Execution, Status};
 use escapement_domain::messages::command::Request;
 use escapement_domain::starts::StartSource;

@@ -8,8 +8,8 @@ use escapement_actors::intent::{AgentBatch, AgentBatchReply, SubmitError};
 use escapement_actors::ports::{
     ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter, Clock as _,
 };
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::messages::command::{Command, Origin, Request};
 use escapement_domain::tasks::parameter_kinds::Upload;
 use futures::future::{BoxFuture, ready};

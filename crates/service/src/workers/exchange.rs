@@ -3,10 +3,10 @@
 //! Small completions share a command. One that fails affects no other.
 
 use escapement_actors::intent::Intent;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::limits::{COMMAND_BYTES_MAX, LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX};
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::{COMMAND_BYTES_MAX, LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX};
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Accepted;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read};

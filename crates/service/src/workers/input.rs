@@ -3,12 +3,12 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use escapement_domain::base::limits::{
+use escapement_base::codec::Since;
+use escapement_base::limits::{
     ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX,
     PROGRESS_BYTES_MAX, RESULT_BYTES_MAX, RETRY_AFTER_MAX,
 };
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::failure::{Failure, FailureClass};
 use escapement_domain::messages::command::AttemptOutcome;
 use escapement_domain::tasks::sealed::Sealed;

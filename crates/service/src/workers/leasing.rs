@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use escapement_actors::intent::{Heartbeat, HeartbeatResponse, Intent};
 use escapement_actors::queue_watch::Ticket;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::limits::{RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::limits::{RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::failure::{Failure, FailureClass};
 use escapement_domain::executions::state::Execution;
 use escapement_domain::messages::command::{AttemptOutcome, Request};

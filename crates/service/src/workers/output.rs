@@ -2,9 +2,9 @@
 //!
 //! Does not contain: storing it, which the gateway does as for agents.
 
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::hosts::protocol::{Chunk, Stream};
 use escapement_domain::messages::response::Rejection;
 use escapement_formats::json::{

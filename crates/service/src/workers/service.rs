@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, Incarnation, NodeId, TaskId};
 use escapement_domain::executions::state::Holder;
 use escapement_domain::messages::command::Programs;
 use escapement_security::Permission;

@@ -13,8 +13,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use sled::IVec;
 use escapement_history::ports::Tree;
+use sled::IVec;
 
 use super::Database;
 use crate::durability::sync_directories;

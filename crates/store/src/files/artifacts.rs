@@ -22,9 +22,9 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::{
     ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError, ArtifactStore, ArtifactWriter, Clock,
 };
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::tasks::parameter_kinds::Upload;
 use escapement_security::{DataKeys, Vault};
 use frames::{FramePosition, SegmentWriter};

@@ -12,7 +12,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use futures::TryStreamExt as _;
 use object_store::aws::AmazonS3Builder;
 use object_store::path::Path as Key;

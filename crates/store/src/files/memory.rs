@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use escapement_history::ports::{FileJob, Files};
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
-use escapement_history::ports::{FileJob, Files};
 
 /// Files in memory. Writes need no sync.
 #[derive(Debug, Default)]

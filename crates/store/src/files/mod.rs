@@ -20,13 +20,13 @@ use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TenantId;
+use archive::{Archive, read_part};
+use catalogue::Catalogue;
+use escapement_base::identifier::TenantId;
+use escapement_history::ports::{Cipher, FileJob, Files};
 use escapement_security::DataKeys;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use archive::{Archive, read_part};
-use catalogue::Catalogue;
-use escapement_history::ports::{Cipher, FileJob, Files};
 
 use super::encryption::DATA_KEY;
 use super::quarantine;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_formats::json::{escaped, shown, suggestion};
 use escapement_formats::text::decode;
 use serde_json::{Map, Value};

@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use escapement_domain::base::braces;
-use escapement_domain::base::json::steps;
+use escapement_base::braces;
+use escapement_base::json::steps;
 use escapement_domain::tasks::parameter_kinds::MASK;
 use escapement_formats::json::{escaped, nearest, shown};
 use escapement_formats::text::visible;

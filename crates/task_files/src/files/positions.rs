@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 use serde_saphyr::granit_parser::{Event, Parser, Span};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};

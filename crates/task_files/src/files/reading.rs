@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_formats::json::{nearest, shown, suggestion};
 use serde_json::{Map, Value, json};

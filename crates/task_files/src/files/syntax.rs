@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 use escapement_formats::json::{self, JsonError};
 use escapement_formats::text::odd_character;
 use escapement_formats::yaml::{self, Rejection, RespelledNumber};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 use escapement_formats::json::{shown, suggestion};
 use escapement_formats::text::visible;
 use escapement_formats::yaml;

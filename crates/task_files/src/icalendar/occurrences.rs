@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 
 use chrono::{DateTime, Datelike as _, NaiveDate, NaiveDateTime, TimeDelta};
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::Day;
-use escapement_domain::schedule::Schedule;
-use escapement_domain::tasks::trigger::{Dst, Trigger};
 use escapement_formats::json::shown;
+use escapement_schedule::Schedule;
+use escapement_schedule::trigger::{Dst, Trigger};
 
 use super::syntax::{Event, Property};
 use super::times::{Clock, Context, Time, duration, is_day_boundary};

@@ -10,11 +10,11 @@ mod tests;
 
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
-use escapement_domain::schedule::Schedule;
-use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::Schedule;
+use escapement_schedule::trigger::{Dst, Syntax, Trigger};
 use serde_json::{Value, json};
 
 use self::parser::{Event, Fields, Values};

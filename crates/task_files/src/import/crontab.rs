@@ -7,10 +7,10 @@
 
 use std::mem;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::schedule::Schedule;
-use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::Schedule;
+use escapement_schedule::trigger::{Dst, Syntax, Trigger};
 use serde_json::json;
 
 use super::crontab_environment::{Comment, Environment, Job};

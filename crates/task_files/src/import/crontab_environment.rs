@@ -11,7 +11,7 @@ use super::{Conversion, ConvertedTask, Location, UNLIMITED, put};
 
 const DEFAULT_SHELL: &str = "/bin/sh";
 /// Longer comments describe the file and not the job below them.
-const COMMENT_BYTES_MAX: usize = escapement_domain::base::limits::DESCRIPTION_BYTES_MAX;
+const COMMENT_BYTES_MAX: usize = escapement_base::limits::DESCRIPTION_BYTES_MAX;
 /// Leaves room for a number within the limit on the name of a notification.
 const NOTIFICATION_NAME_CHARS_MAX: usize = 100;
 /// Debian's jobs test for this directory to leave their work to a timer.

@@ -85,7 +85,7 @@ fn a_reference_to_a_secret_gets_a_warning() {
 fn other_names_in_braces_stay_text() {
     let found = read("@daily /a '{{ item.name }}' {{run.id}}\n", None);
     assert_eq!(column(&found, "/action/shell"), json!(["/a '{{! item.name }}' {{!run.id}}"]));
-    let now = escapement_domain::base::timestamp::Timestamp(0);
+    let now = escapement_base::timestamp::Timestamp(0);
     assert_eq!(crate::import::validate_task(&found.tasks[0].definition, now), Ok(()));
 }
 

@@ -7,8 +7,8 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::limits::TIMEOUT_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::limits::TIMEOUT_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_formats::json::shown;
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::limits::{ATTEMPTS_MAX, LABEL_BYTES_MAX, LABELS_MAX};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::limits::{ATTEMPTS_MAX, LABEL_BYTES_MAX, LABELS_MAX};
+use escapement_base::timestamp::Span;
 use serde_json::{Map, Value, json};
 
 use super::source_tree::Entry;

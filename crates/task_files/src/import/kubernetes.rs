@@ -6,8 +6,8 @@ mod job;
 mod tests;
 mod variables;
 
-use escapement_domain::base::limits::{SPAN_MAX, TIMEOUT_MAX};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::limits::{SPAN_MAX, TIMEOUT_MAX};
+use escapement_base::timestamp::Span;
 use escapement_formats::json::shown;
 use serde_json::{Value, json};
 

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use escapement_domain::base::limits::{LABEL_BYTES_MAX, LABELS_MAX};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::limits::{LABEL_BYTES_MAX, LABELS_MAX};
+use escapement_base::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use super::recognition::name;

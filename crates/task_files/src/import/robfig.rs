@@ -3,7 +3,7 @@
 //! It differs from crontab in its day rule: `*/2` counts as a restriction, so `0 3 */2 * 1` means odd days or
 //! Mondays. It also skips local times that do not exist, and fires twice at those that are repeated.
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_formats::json::shown;
 use serde_json::{Value, json};
 

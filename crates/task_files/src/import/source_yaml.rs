@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 use escapement_formats::json::shown;
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle};
 

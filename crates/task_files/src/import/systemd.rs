@@ -20,8 +20,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::limits::DESCRIPTION_BYTES_MAX;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::limits::DESCRIPTION_BYTES_MAX;
 use serde_json::json;
 
 use self::settings::{Refusal, Settings};

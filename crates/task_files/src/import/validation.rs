@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_executor::{ProcessRules, ProcessUsers, ProgramUser};
 use escapement_formats::json::{self, ValidationError};
 use serde_json::Value;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::braces;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::json::Json;
-use escapement_domain::base::limits::{APPROVAL_VALUES_BYTES_MAX, NAME_BYTES_MAX, PARAMETERS_MAX, SPAN_MAX};
-use escapement_domain::base::template::value_references;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::braces;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::json::Json;
+use escapement_base::limits::{APPROVAL_VALUES_BYTES_MAX, NAME_BYTES_MAX, PARAMETERS_MAX, SPAN_MAX};
+use escapement_base::template::value_references;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameter_kinds::ParameterKind;
 use escapement_domain::tasks::parameters::{Parameter, values};

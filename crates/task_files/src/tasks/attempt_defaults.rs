@@ -5,8 +5,8 @@
 //!
 //! Invariant: [`fill`] restores exactly the values that [`omit`] removes.
 
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Delivery, Retry};
 use escapement_domain::workflows::Step;

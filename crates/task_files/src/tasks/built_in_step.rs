@@ -3,9 +3,9 @@
 //! Their inputs are variables, like those of any reusable step. [`JSON_INPUTS`] lists the values of maps that are not text.
 //! It is part of `env`, so that a client which knows nothing about it sends the types back with the rest of a task.
 
-use escapement_domain::base::braces;
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::braces;
+use escapement_base::codec::Since;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::action::{Action, ProcessAction};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::script::{InterpreterSource, Script};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::limits::PARAMETERS_MAX;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::limits::PARAMETERS_MAX;
 use escapement_domain::workflows::Call;
 use escapement_formats::json::{Field, ValidationErrors, raw};
 use serde::Serialize;

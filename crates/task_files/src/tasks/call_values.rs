@@ -1,7 +1,7 @@
 //! Checks the values of a definition's calls against the parameters of the called tasks.
 
-use escapement_domain::base::braces;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::braces;
+use escapement_base::identifier::TaskId;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameter_kinds::ParameterKind;
 use escapement_domain::workflows::Call;

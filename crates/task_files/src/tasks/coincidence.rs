@@ -2,15 +2,15 @@
 //!
 //! The search is bounded. If schedules coincide beyond it, the first in the list gives the values.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::schedule::Schedule;
+use escapement_base::identifier::TaskId;
+use escapement_base::json::Json;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameters::by_name;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::{Field, ValidationErrors};
+use escapement_schedule::Schedule;
+use escapement_schedule::trigger::Trigger;
 
 /// How often the search passes from one schedule to another.
 const STEPS_MAX: usize = 10_000;

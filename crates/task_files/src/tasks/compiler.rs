@@ -9,8 +9,8 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::limits::DEFINITION_BYTES_MAX;
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::limits::DEFINITION_BYTES_MAX;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::state::Phase;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::json::Json;
+use escapement_base::json::Json;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameters::Parameter;
 use escapement_domain::workflows::{Step, When};

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::tasks::action::{self as domain, ContainerAction, ProgramSetup};
 use escapement_executor::EnvDeny;
 use escapement_formats::container::{ATTEMPT_FILES, check_container_variable, check_image, check_mount_path};

@@ -1,15 +1,17 @@
 //! The fields of a trigger that are about dates: `business_days`, `day_starts_at`, and the `timezone` and `by` of `after`.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::deadline::Deadline;
-use escapement_domain::schedule::{self as domain, DateRules, FindCalendar, LocalClock, Schedule};
 use escapement_domain::starts::run_values::TASK_NAME;
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::{AfterCondition, Dst, Syntax, Trigger, TriggerOptions};
+use escapement_domain::tasks::trigger_options::TriggerOptions;
 use escapement_formats::json::{
     Field, Node, Shape, ValidationError, ValidationErrors, request_body, shown, string_enum,
 };
+use escapement_schedule as domain;
+use escapement_schedule::trigger::{AfterCondition, Dst, Syntax, Trigger};
+use escapement_schedule::{DateRules, FindCalendar, LocalClock, Schedule};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use escapement_domain::base::limits::{
+use escapement_base::limits::{
     DESCRIPTION_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, OPEN_EXECUTIONS_PER_TASK_MAX,
     PRIORITY_MAX, SPAN_MAX, TIMEOUT_MAX,
 };
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::deadline::Deadline;
-use escapement_domain::schedule::LocalClock;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameters::Parameter;
 use escapement_domain::tasks::state::Phase;
@@ -19,6 +18,7 @@ use escapement_domain::workflows::Workspace;
 use escapement_executor::EnvDeny;
 use escapement_formats::duration;
 use escapement_formats::json::{Encode, Field, ValidationErrors, raw, read, request_body};
+use escapement_schedule::LocalClock;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -53,7 +53,7 @@ request_body! {
         /// manual task.
         trigger: TriggerWithOptions as Trigger = required_among(|fields, errors| {
             let written = fields.take("trigger").and_then(|field| trigger::read(&field, context, task_names, errors));
-            Some(written.unwrap_or_else(|| tasks::trigger::Trigger::Manual.into()))
+            Some(written.unwrap_or_else(|| escapement_schedule::trigger::Trigger::Manual.into()))
         }),
         /// Values that each execution gets from its requester, its cause or their defaults. The action refers to
         /// them as `{{parameters.NAME}}`.
@@ -345,7 +345,8 @@ fn instant_or_day(
         return field.instant(errors).map(|at| at..=at);
     };
 
-    let clock = LocalClock::of(trigger.map_or(&tasks::trigger::Trigger::Manual, |it| &it.trigger));
+    let clock =
+        LocalClock::of(trigger.map_or(&escapement_schedule::trigger::Trigger::Manual, |it| &it.trigger));
     // A day can be reached at the second midnight from here, and a clock change can repeat one.
     let mut midnights = [Timestamp(in_utc.0 - LEAD_MS); 5];
     for index in 1..midnights.len() {

@@ -1,11 +1,11 @@
 //! Refuses a schedule that fires less than weekly and can lose an occurrence without saying so. That is often a month's work.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::schedule::{FindCalendar, Roll, Schedule};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::{Field, Shape, ValidationError, ValidationErrors};
+use escapement_schedule::trigger::Trigger;
+use escapement_schedule::{FindCalendar, Roll, Schedule};
 
 const ROLLS: &str = "`roll: previous` or `roll: next` to move it, or `roll: skip` to drop it";
 

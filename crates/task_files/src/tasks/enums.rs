@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 
-use escapement_domain::base::enum_names::EnumNames;
-use escapement_domain::tasks::{definition as domain, state, trigger};
+use escapement_base::enum_names::EnumNames;
+use escapement_domain::tasks::{definition as domain, state};
 use escapement_formats::json::Encode;
+use escapement_schedule::trigger;
 use serde::{Serialize, Serializer};
 use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
 use utoipa::openapi::{RefOr, Schema};
@@ -61,7 +62,7 @@ in_documents! {
     /// What happens to a local time that a clock change repeats.
     pub(crate) Fold(trigger::Fold);
     /// What happens to an occurrence on a closed day.
-    pub(crate) Roll(escapement_domain::schedule::Roll);
+    pub(crate) Roll(escapement_schedule::Roll);
     /// What to do with a time that has already passed.
     pub(crate) IfPast(trigger::IfPast);
     /// The required outcome of the preceding tasks.

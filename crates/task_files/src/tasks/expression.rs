@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::json::{Json, steps};
-use escapement_domain::expression::Expression;
+use escapement_base::json::{Json, steps};
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_expression::Expression;
 use escapement_formats::json::{Field, Fields, Shape, ValidationErrors, shown};
+use escapement_schedule::trigger::Trigger;
 
 use super::inputs;
 

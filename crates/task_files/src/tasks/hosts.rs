@@ -5,11 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::limits::{
-    AGENT_NAME_BYTES_MAX, INHERITED_HOST_NAMES_MAX, MATRIX_ITEMS_MAX, SPAN_MAX,
-};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::limits::{AGENT_NAME_BYTES_MAX, INHERITED_HOST_NAMES_MAX, MATRIX_ITEMS_MAX, SPAN_MAX};
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::{self as domain, BatchSize, HostSelector, Hosts};
 use escapement_domain::tasks::action::{Action, Completion};
 use escapement_domain::tasks::definition::Definition;

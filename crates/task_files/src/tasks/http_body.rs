@@ -5,8 +5,8 @@
 //!
 //! Invariant: reading the document of a stored body gives that body again.
 
-use escapement_domain::base::braces;
-use escapement_domain::base::json::quoted;
+use escapement_base::braces;
+use escapement_base::json::quoted;
 use escapement_domain::tasks::action::HttpAction;
 use escapement_domain::tasks::body_format::BodyFormat;
 use escapement_formats::json::{self, Field, ValidationErrors};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::limits::SPAN_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::limits::SPAN_MAX;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::action::{Action, Completion, HttpAction};
 use escapement_formats::json::{Field, Fields, ValidationErrors, shown};
 use escapement_security::credentials::{BASE_URL_RULE, base_reference};

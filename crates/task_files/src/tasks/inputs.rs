@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::json::{InsertError, steps};
-use escapement_domain::base::limits::{
+use escapement_base::json::{InsertError, steps};
+use escapement_base::limits::{
     EVENT_NAME_BYTES_MAX, FILTER_VALUE_BYTES_MAX, FILTER_VALUES_MAX, INPUTS_MAX, POINTER_BYTES_MAX,
 };
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::inputs;
-use escapement_domain::tasks::trigger::{Trigger, TriggerOptions};
+use escapement_domain::tasks::trigger_options::TriggerOptions;
 use escapement_formats::json::{Field, Fields, ValidationErrors, escaped};
+use escapement_schedule::trigger::Trigger;
 
 use super::trigger::TriggerWithOptions;
 

@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::json::steps;
-use escapement_domain::base::limits::CHAIN_TASKS_MAX;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::json::steps;
+use escapement_base::limits::CHAIN_TASKS_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::monitor::grace_of;
 use escapement_domain::tasks::definition::{Definition, Overlap};
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
-use escapement_domain::tasks::trigger::{AfterCondition, Trigger};
 use escapement_domain::workflows::Wait;
 use escapement_formats::json::{ValidationError, escaped, nearest, shown};
+use escapement_schedule::trigger::{AfterCondition, Trigger};
 
 /// The coming occurrences in which two of one date are looked for. A daily schedule passes both clock changes.
 const EXAMINED_MAX: usize = 400;

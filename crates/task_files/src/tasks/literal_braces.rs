@@ -3,7 +3,7 @@
 //! Invariant: reading and printing are inverse, so a stored task that is read and saved again keeps its texts. A name
 //! without the `!` is either substituted or refused.
 
-use escapement_domain::base::braces::{self, Braces};
+use escapement_base::braces::{self, Braces};
 use escapement_domain::starts::run_values;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::sealed::Sealed;

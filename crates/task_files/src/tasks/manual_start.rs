@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::limits::{
+use escapement_base::limits::{
     LABEL_BYTES_MAX, LABELS_MAX, MATRIX_ITEMS_MAX, PRIORITY_MAX, STARTS_PER_COMMAND_MAX,
 };
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::HostSelector;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::starts::counting::{RunKind, RunRole};

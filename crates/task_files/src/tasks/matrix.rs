@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::braces;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::json::{self, Json};
-use escapement_domain::base::limits::{EXCLUSIONS_MAX, MATRIX_ITEMS_MAX, POINTER_BYTES_MAX};
+use escapement_base::braces;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::json::{self, Json};
+use escapement_base::limits::{EXCLUSIONS_MAX, MATRIX_ITEMS_MAX, POINTER_BYTES_MAX};
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::workflows::{Axis, Exclusion, Matrix, MatrixError, Step, split};

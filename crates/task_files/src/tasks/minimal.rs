@@ -3,8 +3,8 @@
 use escapement_domain::tasks::action::{Action, Operation};
 use escapement_domain::tasks::definition::{Definition, Retry};
 use escapement_domain::tasks::state::Phase;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::workflows::{Approval, Step, StepWork};
+use escapement_schedule::trigger::Trigger;
 use serde_json::{Map, Value, json};
 
 use super::{READ_ONLY, TaskDefinition, attempt_defaults, hosts, monitors, reusable, step_order};

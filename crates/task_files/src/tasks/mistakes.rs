@@ -2,16 +2,16 @@
 //!
 //! Invariant: a check here is certain. Where the input can be meant, its error names the way to write that.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::json::steps;
+use escapement_base::identifier::TaskId;
+use escapement_base::json::steps;
 use escapement_domain::monitoring::deadline::Deadline;
 use escapement_domain::monitoring::monitor;
-use escapement_domain::schedule::{FindCalendar, looks_like_quartz};
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Delivery};
 use escapement_domain::tasks::scheduling_rules::{SchedulingRules, Timing};
-use escapement_domain::tasks::trigger::{Syntax, Trigger};
 use escapement_formats::json::{Field, ValidationError, ValidationErrors, escaped, shown};
+use escapement_schedule::trigger::{Syntax, Trigger};
+use escapement_schedule::{FindCalendar, looks_like_quartz};
 
 use super::compiler::Unread;
 use super::{

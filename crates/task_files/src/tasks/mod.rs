@@ -74,8 +74,8 @@ mod without_cluster;
 mod workspace;
 pub mod written;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::scheduling_rules::{SchedulingRules, Timing};

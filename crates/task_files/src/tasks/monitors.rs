@@ -2,8 +2,8 @@
 //!
 //! A stored definition has [`Definition::TIMEOUT`] in place of that default. Documents show the value that it stands for.
 
-use escapement_domain::base::limits::TIMEOUT_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::limits::TIMEOUT_MAX;
+use escapement_base::timestamp::Span;
 use escapement_domain::monitoring::monitor::QUEUE;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;

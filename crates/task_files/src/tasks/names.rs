@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::limits::{
+use escapement_base::limits::{
     CALENDARS_PER_TASK_MAX, CAPACITY_MAX, NOTIFY_PER_TASK_MAX, RESOURCES_PER_TASK_MAX, WORKER_NAME_BYTES_MAX,
 };
 use escapement_formats::json::{Field, ValidationError, ValidationErrors};

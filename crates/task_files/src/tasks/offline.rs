@@ -4,7 +4,7 @@
 
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::is_node_host;
 use escapement_domain::tasks::definition::{Definition, MisfirePolicy, Overlap};
 use escapement_formats::json::{Field, ValidationErrors};

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::limits::NAME_BYTES_MAX;
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::limits::NAME_BYTES_MAX;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::action as domain;
 use escapement_formats::json::{Field, Fields, ValidationErrors};
 

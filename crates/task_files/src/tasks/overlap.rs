@@ -1,11 +1,11 @@
 //! The default `overlap` of a task, and the settings that would defeat `misfire: run_all`.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::schedule::Schedule;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy, Overlap};
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::{Field, ValidationErrors};
+use escapement_schedule::Schedule;
+use escapement_schedule::trigger::Trigger;
 use serde_json::Value;
 
 const SAMPLED_OCCURRENCES: usize = 16;

@@ -7,7 +7,7 @@ mod reading;
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::template::value_references;
+use escapement_base::template::value_references;
 use escapement_domain::tasks::action::{ContainerAction, ProcessAction};
 use escapement_formats::json::ValidationErrors;
 

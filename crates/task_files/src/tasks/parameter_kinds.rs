@@ -2,16 +2,16 @@
 //!
 //! Invariant: a secret value is known only to an attempt, so nothing that the cluster decides or records may depend on it.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::template::value_references;
+use escapement_base::identifier::TaskId;
+use escapement_base::template::value_references;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameter_kinds::{ParameterKind, artifact_source};
 use escapement_domain::tasks::parameters::Parameter;
 use escapement_domain::tasks::texts::{References, Text};
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::{Field, ValidationError, ValidationErrors, shown};
 use escapement_formats::pattern::ArtifactPattern;
+use escapement_schedule::trigger::Trigger;
 use escapement_security::credentials::base_reference;
 
 use super::placed_actions;

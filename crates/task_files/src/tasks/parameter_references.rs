@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use escapement_domain::base::braces;
-use escapement_domain::base::template::{ValueReference, run_references, value_references};
+use escapement_base::braces;
+use escapement_base::template::{ValueReference, run_references, value_references};
 use escapement_domain::starts::run_values;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::parameters::Parameter;

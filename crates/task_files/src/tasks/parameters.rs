@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::braces;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::json::{Json, quoted, steps};
-use escapement_domain::base::limits::{PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX, POINTER_BYTES_MAX};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::braces;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::json::{Json, quoted, steps};
+use escapement_base::limits::{PARAMETER_VALUES_BYTES_MAX, PARAMETERS_MAX, POINTER_BYTES_MAX};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::artifact::is_path;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameter_kinds::{MASK, ParameterKind, artifact_source};
 use escapement_domain::tasks::parameters::Parameter;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::{
     Encode, Field, Node, Shape, ValidationError, ValidationErrors, escaped, raw, shown, suggestion,
 };
 use escapement_formats::schema::{ParameterSchema, check_schema_cost, count_patterns};
+use escapement_schedule::trigger::Trigger;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;

@@ -2,10 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::limits::{
+use escapement_base::limits::{
     ATTEMPTS_MAX, FAILURE_THRESHOLD_MAX, LOSSES_MAX, RETRY_ON_RANGES_MAX, SPAN_MAX,
 };
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::{definition as domain, retry_on as classes};
 use escapement_formats::json::{self, Field, PerMille, Shape, ValidationErrors, read, request_body, shown};
 use utoipa::ToSchema;

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::json::steps;
-use escapement_domain::base::limits::{
+use escapement_base::identifier::TaskId;
+use escapement_base::json::steps;
+use escapement_base::limits::{
     AWAITED_PER_TASK_MAX, DEFINITION_BYTES_MAX, INPUTS_MAX, SCHEDULES_MAX, WORKFLOW_STEPS_MAX,
 };
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::{Field, Node, ValidationErrors, escaped, shown};
+use escapement_schedule::trigger::Trigger;
 
 /// The length of a UUID without hyphens. Failing to parse a shorter text is expensive.
 const ID_BYTES_MIN: usize = 32;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use escapement_domain::base::limits::{ARTIFACT_PATH_BYTES_MAX, ARTIFACT_PATTERNS_MAX, NAME_BYTES_MAX};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::limits::{ARTIFACT_PATH_BYTES_MAX, ARTIFACT_PATTERNS_MAX, NAME_BYTES_MAX};
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::command::Programs;
 use escapement_domain::placement::{Condition, Workers};
 use escapement_domain::tasks::action::{ProcessAction, ProgramSetup};

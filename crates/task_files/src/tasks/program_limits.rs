@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::limits::SPAN_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::limits::SPAN_MAX;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::action::ProcessLimits;
 use escapement_formats::json::{Field, PerMille, Shape, ValidationErrors, read, request_body};
 use utoipa::ToSchema;

@@ -1,12 +1,12 @@
 //! Rates as users write them, such as `100/s`, and the field `per_key`.
 
-use escapement_domain::base::limits::{CAPACITY_MAX, NAME_BYTES_MAX, RATE_PERIOD_MAX, RATE_PERIOD_MIN};
-use escapement_domain::base::rate::Rate;
+use escapement_base::limits::{CAPACITY_MAX, NAME_BYTES_MAX, RATE_PERIOD_MAX, RATE_PERIOD_MIN};
+use escapement_base::rate::Rate;
 use escapement_domain::tasks::claims;
 use escapement_domain::tasks::definition::{Definition, Overlap};
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::duration;
 use escapement_formats::json::{Field, ValidationErrors, read, request_body, shown};
+use escapement_schedule::trigger::Trigger;
 use utoipa::ToSchema;
 
 request_body! {

@@ -1,11 +1,11 @@
 //! The references of a whole definition: their short forms, and the scope in which each text is checked.
 
-use escapement_domain::base::braces;
-use escapement_domain::schedule::ZoneOffsets;
+use escapement_base::braces;
 use escapement_domain::starts::run_values::{self, TASK_NAME};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::texts::{References, WORKSPACE};
 use escapement_formats::json::{Field, ValidationErrors};
+use escapement_schedule::ZoneOffsets;
 use serde_json::Value;
 
 use super::compiler::Unread;

@@ -7,9 +7,9 @@ mod short_form;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::braces;
-use escapement_domain::base::json::quoted;
-use escapement_domain::base::template::value_references;
+use escapement_base::braces;
+use escapement_base::json::quoted;
+use escapement_base::template::value_references;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::script::InterpreterSource;

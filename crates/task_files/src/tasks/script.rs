@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use escapement_domain::base::braces;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::template::{run_references, value_references};
+use escapement_base::braces;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::template::{run_references, value_references};
 use escapement_domain::starts::run_values;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::script::{InterpreterSource, Script};

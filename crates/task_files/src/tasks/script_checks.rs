@@ -8,7 +8,7 @@
 mod failures;
 mod variables;
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::script::{InterpreterSource, Script};

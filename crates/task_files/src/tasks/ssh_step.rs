@@ -2,7 +2,7 @@
 //!
 //! A task that keeps an earlier copy of the step is left as it is.
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Delivery};
 use escapement_domain::tasks::script::Script;

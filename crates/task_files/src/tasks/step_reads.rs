@@ -1,8 +1,8 @@
 //! The values that the cluster reads to decide a step. Its pointers and its expressions are parsed into the same paths.
 
-use escapement_domain::base::json::{self, Json};
-use escapement_domain::expression::Expression;
+use escapement_base::json::{self, Json};
 use escapement_domain::workflows::{Axis, Step, Wait};
+use escapement_expression::Expression;
 use escapement_formats::json::escaped;
 
 /// Where a step names a value.

@@ -6,16 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use escapement_domain::base::json::Json;
-use escapement_domain::base::limits::CONDITIONAL_APPROVALS_MAX;
-use escapement_domain::base::template::as_text;
+use escapement_base::json::Json;
+use escapement_base::limits::CONDITIONAL_APPROVALS_MAX;
+use escapement_base::template::as_text;
 use escapement_domain::executions::state::Status;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameters::Parameter;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::workflows::Step;
 use escapement_formats::json::{Field, ValidationErrors, escaped, nearest, shown, suggestion};
+use escapement_schedule::trigger::Trigger;
 
 use super::compiler::Unread;
 use super::step_reads::{self, Read, Source};

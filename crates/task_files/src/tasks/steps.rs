@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::limits::{MATRIX_PARALLEL_MAX, TIMEOUT_MAX, WORKFLOW_STEPS_MAX};
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
-use escapement_domain::expression::Expression;
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::limits::{MATRIX_PARALLEL_MAX, TIMEOUT_MAX, WORKFLOW_STEPS_MAX};
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::action::Action as DomainAction;
 use escapement_domain::workflows::{self as domain, StepOptions, StepWork, When, WorkspaceUse};
+use escapement_expression::Expression;
 use escapement_formats::json::{Field, Fields, Node, Shape, ValidationErrors, raw, read, shown, string_enum};
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;

@@ -5,12 +5,12 @@
 //!
 //! Invariant: nothing is filled in, and nothing is refused, because of a task that is not known.
 
-use escapement_domain::base::limits::CHAIN_TASKS_MAX;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::schedule::{DateRules, ZoneOffsets};
+use escapement_base::limits::CHAIN_TASKS_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::TriggerOptions;
+use escapement_domain::tasks::trigger_options::TriggerOptions;
 use escapement_formats::json::{Node, Shape, ValidationError};
+use escapement_schedule::{DateRules, ZoneOffsets};
 
 use super::dates::{UTC, records_local_dates};
 use super::joins::{Find, joins_by_order, obstacle_to_default, predecessors};

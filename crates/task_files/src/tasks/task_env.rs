@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::limits::DEFINITION_BYTES_MAX;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::limits::DEFINITION_BYTES_MAX;
 use escapement_domain::starts::run_values::member_variable;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;

@@ -24,12 +24,12 @@ mod waiting;
 mod workflows;
 mod workspaces;
 
-use escapement_domain::base::limits::DEFINITION_BYTES_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::limits::DEFINITION_BYTES_MAX;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::definition::{CircuitBreaker, Delivery, Misfire, Overlap, Retry, WorkKind};
 use escapement_domain::tasks::retry_on::{Numbers, RetryOn};
-use escapement_domain::tasks::trigger::{AfterCondition, Syntax, Trigger};
 use escapement_formats::json;
+use escapement_schedule::trigger::{AfterCondition, Syntax, Trigger};
 use serde_json::{Value, json};
 
 use super::*;

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::{AWAITED_PER_TASK_MAX, INTERVAL_MIN, SCHEDULES_MAX, SPAN_MAX};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::{AWAITED_PER_TASK_MAX, INTERVAL_MIN, SCHEDULES_MAX, SPAN_MAX};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::deadline::Deadline;
-use escapement_domain::schedule::{EXPRESSION_BYTES_MAX, LocalClock, RULE_BYTES_MAX, Schedule};
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::{self as domain, TriggerOptions};
+use escapement_domain::tasks::trigger_options::TriggerOptions;
 use escapement_formats::duration;
 use escapement_formats::json::{
     self, Encode, Field, Fields, Node, Shape, ValidationError, ValidationErrors, request_body,
 };
+use escapement_schedule::{EXPRESSION_BYTES_MAX, LocalClock, RULE_BYTES_MAX, Schedule, trigger as domain};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;

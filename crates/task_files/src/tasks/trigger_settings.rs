@@ -1,10 +1,10 @@
 //! Rejects the settings that a task's trigger would ignore.
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::definition::{Definition, Misfire, Overlap};
 use escapement_domain::tasks::scheduling_rules::{SchedulingRules, Timing};
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::{Field, ValidationErrors};
+use escapement_schedule::trigger::Trigger;
 
 pub(super) fn check(definition: &Definition, task: &Field<'_>, errors: &mut ValidationErrors) {
     if definition.delete_after.is_some()

@@ -1,12 +1,13 @@
 //! The `parameters` of schedules and events: the values that a trigger gives its task.
 
-use escapement_domain::base::limits::PARAMETER_VALUES_BYTES_MAX;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameter_kinds::ParameterKind;
 use escapement_domain::tasks::parameters::by_name;
-use escapement_domain::tasks::trigger::{Trigger, TriggerOptions};
+use escapement_domain::tasks::trigger_options::TriggerOptions;
 use escapement_formats::json::{Field, Shape, ValidationErrors};
+use escapement_schedule::trigger::Trigger;
 
 use super::{coincidence, given_values, literal_braces};
 

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::limits::{EVENT_NAME_BYTES_MAX, SPAN_MAX};
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
-use escapement_domain::expression::Expression;
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::limits::{EVENT_NAME_BYTES_MAX, SPAN_MAX};
+use escapement_base::timestamp::Span;
 use escapement_domain::monitoring::deadline::Deadline;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Delivery};
 use escapement_domain::workflows::{AwaitedEvent, Poll, Step, Wait};
+use escapement_expression::Expression;
 use escapement_formats::json::{Field, Fields, Shape, ValidationErrors, raw, read, shown};
 use serde::Serialize;
 use serde_json::value::RawValue;

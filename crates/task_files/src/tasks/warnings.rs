@@ -85,7 +85,7 @@ fn of_program(action: &ProcessAction, place: &str, tenant: &str, rules: &Process
         return Some(format!("{place}: {detail}"));
     }
     if let (Some(sandbox), Some(directory)) = (&rules.files.sandbox, &action.directory)
-        && !escapement_domain::base::braces::occur_in(directory)
+        && !escapement_base::braces::occur_in(directory)
         && sandbox.excludes(Path::new(directory))
     {
         return Some(format!(

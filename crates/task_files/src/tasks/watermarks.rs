@@ -2,8 +2,8 @@
 
 use escapement_domain::tasks::definition::{Definition, Overlap};
 use escapement_domain::tasks::parameters::by_name;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json::{Field, ValidationErrors, suggestion};
+use escapement_schedule::trigger::Trigger;
 
 /// Checks them against the rest of the definition, and marks a definition that has any.
 pub(super) fn check(definition: &mut Definition, task: &Field<'_>, errors: &mut ValidationErrors) {

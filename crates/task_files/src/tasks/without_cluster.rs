@@ -1,8 +1,8 @@
 //! Validation of a task whose cluster is unknown, so that everything that a cluster decides is allowed.
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{self, Node, ValidationError};
 use serde_json::Value;

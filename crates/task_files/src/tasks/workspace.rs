@@ -1,7 +1,7 @@
 //! A task's `workspace`: schema, serialization and validation.
 
-use escapement_domain::base::braces;
-use escapement_domain::base::template::{run_references, value_references};
+use escapement_base::braces;
+use escapement_base::template::{run_references, value_references};
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::texts::References;

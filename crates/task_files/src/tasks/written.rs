@@ -2,8 +2,8 @@
 //!
 //! Invariant: both directions keep the meaning of a document, and leave anything invalid for validation to report.
 
-use escapement_domain::base::braces;
-use escapement_domain::base::limits::WORKFLOW_STEPS_MAX;
+use escapement_base::braces;
+use escapement_base::limits::WORKFLOW_STEPS_MAX;
 use escapement_domain::starts::run_values::MEMBER;
 use serde_json::{Map, Value, json};
 

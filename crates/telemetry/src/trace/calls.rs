@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputSink};
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::tasks::action::Action;
 use futures::FutureExt as _;

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::local_replica::LocalReplica;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::{Execution, Holder, Occurrence, Stage};
 use escapement_domain::messages::event::{AttemptEnded, Event};
 use escapement_domain::messages::record::{Record, RecordHeader};

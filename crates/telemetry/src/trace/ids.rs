@@ -3,7 +3,7 @@
 //! They are not random. Each is derived from data in the log, so a node can refer to a span that another node
 //! exports.
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId};
+use escapement_base::identifier::{CommandId, ExecutionId};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 

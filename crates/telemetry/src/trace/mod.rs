@@ -16,8 +16,8 @@ use std::time::Duration;
 
 pub use calls::TracedExecutor;
 pub use commands::TracedLeader;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::timestamp::Timestamp;
 pub use executions::trace_executions;
 pub use ids::{SpanId, TraceId, traceparent};
 pub use requests::RequestSpan;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use escapement_actors::ports::Entropy;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 
 use super::{AttributeValue, Span, SpanId, Spans, TraceId, TraceSpanKind};
 use crate::correlation::{CorrelationId, parent_in};

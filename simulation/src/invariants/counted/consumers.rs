@@ -1,6 +1,6 @@
 //! *only-regular*: joins, waits, watermarks and the ledger use only regular runs.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_domain::executions::inputs::ExecutionInputs;
 use escapement_domain::monitoring::ledger::{Day, Entry, Ledger, NoRows, Verdict};
 use escapement_domain::workflows::Wait;

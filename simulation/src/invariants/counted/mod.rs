@@ -17,9 +17,9 @@ mod roles;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::json::Json;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::dependencies::by_date::DateEvent;
 use escapement_domain::executions::inputs::{ExecutionInputs, StartOptions};
 use escapement_domain::executions::state::Occurrence;

@@ -1,8 +1,8 @@
 //! *not-repeated* and *same-values*: when work may run again, and with which inputs.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::json::Json;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::dependencies::by_date::Rerun;
 use escapement_domain::executions::inputs::ExecutionInputs;
 

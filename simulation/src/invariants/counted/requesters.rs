@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId};
+use escapement_base::identifier::{CommandId, ExecutionId};
 use escapement_domain::executions::state::{Holder, Occurrence};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

@@ -1,7 +1,7 @@
 //! *run-role*: derives the kind and the dates of a run from its request or its origin.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::inputs::ExecutionInputs;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::record::Record;

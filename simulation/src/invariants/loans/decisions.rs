@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::NodeId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::{Event, SkipReason};
 use escapement_domain::messages::record::Record;
-use escapement_domain::schedule::jitter_of;
 use escapement_domain::tasks::definition::{Definition, MisfirePolicy, Overlap};
+use escapement_schedule::jitter_of;
 
 use super::Findings;
 use super::model::{LentModel, LoanModel};

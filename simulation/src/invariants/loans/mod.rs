@@ -11,8 +11,8 @@ mod model;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::hosts::loan::{LoanEvent, LoanFact};
 use escapement_domain::messages::event::Event;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::hosts::loan::{LoanEvent, LoanFact};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::messages::event::Event;
 use escapement_domain::tasks::state::Phase;
 use escapement_service::monitoring::notifications::Subject;

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::Event;
-use escapement_domain::schedule::calendar::{Calendar, Window};
+use escapement_schedule::calendar::{Calendar, Window};
 use escapement_service::monitoring::notifications::Subject;
 
 use crate::evidence::Evidence;

@@ -3,8 +3,8 @@
 //! Invariant: only the cluster's faults, quiet hours, an acknowledgement and the destination's own backlog excuse
 //! a delay. The state of other destinations never does.
 
-use escapement_domain::base::limits::MESSAGE_DELAY_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::limits::MESSAGE_DELAY_MAX;
+use escapement_base::timestamp::Span;
 
 use super::describe;
 use super::model::{Model, Problem, STEP_MS};

@@ -7,7 +7,7 @@ mod stitching;
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::{Hash, Record};
 use escapement_domain::tenants::shard::{ShardEvent, ShardFact, original_of};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_base::identifier::{NodeId, TenantId};
 use escapement_domain::executions::state::Holder;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::inputs::StartOptions;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::Event;

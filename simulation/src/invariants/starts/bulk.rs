@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::bulk_operation::{BulkAction, BulkEvent, BulkOperation};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

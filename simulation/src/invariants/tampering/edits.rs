@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::{Event, PlacementEvent, RequeueCause};
 use escapement_domain::messages::record::{Hash, Record};

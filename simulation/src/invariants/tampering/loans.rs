@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::hosts::loan::{LoanEvent, LoanFact};
 use escapement_domain::messages::event::{Event, SkipReason};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::messages::event::{Event, GiveUpCause, PlacementEvent, ReleaseCause, RequeueCause};
 use escapement_domain::messages::record::Record;
 

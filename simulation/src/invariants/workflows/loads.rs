@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::inputs::ExecutionInputs;
 use escapement_domain::executions::state::Occurrence;

@@ -26,8 +26,8 @@ mod test_history;
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::executions::state::{CancelCause, Holder, Occurrence, Status};
 use escapement_domain::messages::event::{Event, SkipReason};

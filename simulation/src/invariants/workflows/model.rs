@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::json::Json;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::{CancelCause, Status};
 use escapement_domain::messages::event::SkipReason;
 use escapement_domain::tasks::definition::Definition;

@@ -1,7 +1,7 @@
 //! *quarantine-kept*: a quarantine changes only by its own events. Each change of it or of its task records the earlier value
 //! from the state, and that value must be the one that was last set.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::executions::test_exemption::Exemption;
 use escapement_domain::messages::event::Event;
 use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};

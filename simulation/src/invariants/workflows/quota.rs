@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::{Event, PlacementEvent, SkipReason};

@@ -1,6 +1,6 @@
 //! *shards-agree*: the succeeded shards of a combination have divided the same list by the same durations, in all their attempts.
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Hash;

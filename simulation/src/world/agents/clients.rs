@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 
 use super::TENANT;
 use crate::evidence::{ClientRequest, ClientResponse, OperationOutcome};

@@ -6,8 +6,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use escapement_actors::agent::{Cluster, SyncError};
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::NodeId;
 use escapement_domain::hosts::AgentId;
 use escapement_domain::hosts::protocol::{SyncRequest, SyncResponse};
 use escapement_domain::messages::command::{Command, Origin, Request};

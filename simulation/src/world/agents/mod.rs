@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use escapement_actors::agent::{self, AgentDependencies, LoanStore as _, Supervisors as _};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::{AgentId, AgentReport, Labels, SCRIPTS_FACT};
 use escapement_domain::messages::command::{Idempotency, Programs, WorkerCapabilities};
 use escapement_domain::messages::record::Hash;

@@ -6,14 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::NodeId;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::hosts::protocol::AttemptId;
 use escapement_domain::messages::event::Event;
+use escapement_history::output::LineStream;
 use escapement_service::runs::executions::service::LogQuery;
 use futures::FutureExt;
-use escapement_history::output::LineStream;
 
 use super::supervisors::chunk_text;
 use super::{REQUEST_TIMEOUT_MS, administrator};

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use escapement_actors::agent::{LoanStore, LocalAttempt, Supervisors};
 use escapement_actors::ports::Clock as _;
-use escapement_domain::base::identifier::{NodeId, TaskId, TenantId};
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::identifier::{NodeId, TaskId, TenantId};
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::hosts::protocol::{
     AttemptId, Chunk, EncodedOrder, MESSAGE_BYTES_MAX, Order, Position, Stream,

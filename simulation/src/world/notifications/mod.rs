@@ -10,11 +10,11 @@ mod requests;
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::event::Event;
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::{AfterCondition, IfPast, Trigger};
+use escapement_schedule::trigger::{AfterCondition, IfPast, Trigger};
 use futures::future::{join_all, join3};
 use tokio::task::spawn_local;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::Clock;
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_service::monitoring::notifications::{Channel, DeliveryFailure, Message, Messenger, Retry};
 use futures::FutureExt;
 use futures::future::BoxFuture;

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Window};
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::definition::{Definition, Overlap};
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_formats::json;
+use escapement_schedule::calendar::{Calendar, CalendarMode, Window};
+use escapement_schedule::trigger::Trigger;
 use escapement_service::monitoring::notifications::input;
 use futures::FutureExt;
 

@@ -9,8 +9,8 @@ mod tasks;
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Execution;
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::tasks::state::{PauseTerms, Phase};

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a list is kept only if no record was committed during its request, so that the checker knows what it must contain.
 
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_service::Service;
 use futures::FutureExt;
 

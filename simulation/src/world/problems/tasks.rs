@@ -1,13 +1,13 @@
 //! The tasks of the profile `problems`. All of them are first due at the same time.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::hosts::{Hosts, IfOffline, RunOn};
 use escapement_domain::messages::command::Idempotency;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Misfire, MisfirePolicy, Overlap};
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::workflows::{Step, StepWork};
+use escapement_schedule::trigger::Trigger;
 use escapement_service::Caller;
 use escapement_task_files::tasks::ValidatedTask;
 

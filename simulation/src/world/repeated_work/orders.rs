@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_formats::json::{self, Node, read};
 use escapement_service::monitoring::monitors::PingReport;

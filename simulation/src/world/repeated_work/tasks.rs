@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::monitoring::monitor::QUEUE;
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Days};
-use escapement_domain::schedule::{BusinessDays, Roll};
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Overlap};
 use escapement_domain::tasks::parameters::Parameter;
-use escapement_domain::tasks::trigger::{AfterCondition, Dst, Syntax, Trigger, TriggerOptions};
+use escapement_domain::tasks::trigger_options::TriggerOptions;
 use escapement_domain::workflows::{Call, Step, StepWork, Wait};
+use escapement_schedule::calendar::{Calendar, CalendarMode, Days};
+use escapement_schedule::trigger::{AfterCondition, Dst, Syntax, Trigger};
+use escapement_schedule::{BusinessDays, Roll};
 use escapement_service::Service;
 use futures::FutureExt;
 

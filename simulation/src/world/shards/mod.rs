@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_service::context::shard_link::ShardLink;
 use futures::future::join_all;
 use tokio::sync::Notify;

@@ -1,10 +1,10 @@
 //! The administrator who moves a tenant back and forth, and aborts some of the moves on either side.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tasks::definition::{Definition, Overlap, Retry};
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::tenants::shard::{Location, Place, Residency};
+use escapement_schedule::trigger::Trigger;
 use escapement_service::Service;
 use futures::FutureExt;
 

@@ -5,7 +5,7 @@
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
-use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_base::identifier::{NodeId, TenantId};
 use escapement_domain::tenants::shard::Location;
 use escapement_service::Service;
 use escapement_service::admin::shards::Stay;

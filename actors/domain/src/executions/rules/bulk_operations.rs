@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::{CommandId, ExecutionId, TenantId};
-use crate::base::planted::Bug;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId, TenantId};
+use escapement_base::planted::Bug;
+
 use crate::executions::bulk_operation::{
     BATCH_MAX, BatchOutcome, BulkAction, BulkEnd, BulkEvent, BulkOperation, BulkRequest, BulkStep, ENDED_MAX,
     RUNNING_MAX, Refusal, RefusalGroup,

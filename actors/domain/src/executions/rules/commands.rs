@@ -1,9 +1,10 @@
 //! Commands on executions: cancel, manual retry, timers and attempt results.
 
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::limits::{RESULTS_PER_COMMAND_MAX, WAITS_PER_COMMAND_MAX};
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::limits::{RESULTS_PER_COMMAND_MAX, WAITS_PER_COMMAND_MAX};
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::decide as execution_rules;
 use crate::executions::state::{CancelCause, Execution, Occurrence, Stage, Status};
 use crate::executions::waits::Wait;

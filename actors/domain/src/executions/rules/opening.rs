@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
+
 use crate::encoding::capability::Capability;
 use crate::executions::inputs::{ExecutionInputs, StartOptions};
 use crate::executions::state::{Execution, Occurrence, Stage};

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
+
 use crate::encoding::capability::Capability;
 use crate::executions::state::{CancelCause, Execution, Grant, Holder, Stage, Status};
 use crate::messages::event::Event;

@@ -1,7 +1,8 @@
 //! Sets and ends the [exemptions](crate::executions::test_exemption) of a task's tests.
 
-use crate::base::identifier::TaskId;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+
 use crate::executions::test_exemption::{
     EXEMPTIONS_BYTES_MAX, ExemptionChange, Exemptions, QUARANTINES_MAX, count_cases, text_bytes,
 };

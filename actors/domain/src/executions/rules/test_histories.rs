@@ -1,9 +1,10 @@
 //! Tracks which runs have test results, and appends their records to the history.
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::planted::Bug;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::planted::Bug;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::Occurrence;
 use crate::executions::test_history::{PART_BYTES_MAX, TestHistoryHead, TestRecordPart, UNRECORDED_RUNS_MAX};
 use crate::messages::event::Event;

@@ -2,10 +2,11 @@
 //!
 //! The leader chooses when. Invariant: a note changes no state, and none is recorded for an execution that is not queued.
 
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Stage, Status};
 use crate::hosts::AgentId;
 use crate::messages::event::Event;

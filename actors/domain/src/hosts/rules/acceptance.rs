@@ -4,12 +4,13 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::decide as execution_rules;
 use crate::executions::failure::{Failure, FailureClass};
 use crate::executions::state::{CancelCause, Execution};

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
-use crate::base::limits::{AGENT_CHANGES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec::Since;
+use escapement_base::limits::{AGENT_CHANGES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::decide as execution_rules;
 use crate::executions::progress::{AttemptProgress, OutputProgress};
 use crate::executions::state::{Execution, Holder, Stage};

@@ -4,11 +4,12 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use super::Agents;
-use crate::base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::hosts::{AgentEvent, AgentId};
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::limits::GRANTS_PER_COMMAND_MAX;
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::limits::GRANTS_PER_COMMAND_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use crate::dependencies::rules::chains::ended_without_worker;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::decide as execution_rules;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::{CancelCause, Execution, Holder};

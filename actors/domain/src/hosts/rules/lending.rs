@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::LENT_OUTCOMES_PER_REQUEST_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::{Holder, Occurrence};
 use crate::hosts::AgentEvent;

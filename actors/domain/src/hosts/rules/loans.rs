@@ -6,9 +6,10 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::limits::LENT_OCCURRENCES_MAX;
-use crate::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::LENT_OCCURRENCES_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
+
 use crate::hosts::AgentId;
 use crate::hosts::loan::{
     LentOccurrence, LentWindow, Loan, LoanEvent, LoanFact, LoanObstacle, LoanPlan, Resumption,

@@ -15,12 +15,12 @@ mod registry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Stage, Status};
 use crate::hosts::instance::{Acceptance, InstanceFact, Instances};
 use crate::hosts::loan::Loan;

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::{NodeId, TenantId};
-use crate::base::limits::{AGENT_CHANGES_PER_COMMAND_MAX, AGENTS_MAX, JOIN_TOKENS_MAX};
+use escapement_base::codec::Since;
+use escapement_base::identifier::{NodeId, TenantId};
+use escapement_base::limits::{AGENT_CHANGES_PER_COMMAND_MAX, AGENTS_MAX, JOIN_TOKENS_MAX};
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::hosts::{
     Agent, AgentEvent, AgentId, AgentRejection, AgentReport, AgentRequest, Labels, is_node_host, node_host,
 };

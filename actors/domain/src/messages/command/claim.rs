@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Span;
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::ExecutionId;
-use crate::base::timestamp::Span;
-use crate::encoding::codec::Since;
 
 /// The worker and its lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::CommandId;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::CommandId;
-use crate::base::timestamp::Timestamp;
 
 /// An authenticated client and one of its requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,7 @@
 //! Recomputed next instants of tasks. The proposer computes them because they require time zone data.
 
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::base::timestamp::Timestamp;
 
 /// The next instant of a task by newer zone data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::{Occurrence, Status};
 use crate::messages::event::SkipReason;

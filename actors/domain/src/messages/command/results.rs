@@ -1,11 +1,11 @@
 //! Attempt results reported by the cluster's workers.
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::artifact::Artifact;
 use crate::executions::error_line::LineDigest;
 use crate::executions::failure::{Failure, FailureClass};
@@ -87,8 +87,9 @@ impl AttemptResult {
 
 #[cfg(test)]
 mod tests {
+    use escapement_base::codec::{self, VERSION};
+
     use super::*;
-    use crate::encoding::codec::{self, VERSION};
     use crate::executions::error_line::ErrorLine;
 
     #[test]

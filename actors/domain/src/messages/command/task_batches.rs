@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::NewTask;
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::tasks::scheduling_rules::SchedulingRules;
 use crate::tasks::sealed::Sealed;
 

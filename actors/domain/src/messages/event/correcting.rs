@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 
 /// The subject of a correction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Events: the facts from which all state and read models are built. [`codec`](crate::encoding::codec) describes how
+//! Events: the facts from which all state and read models are built. [`codec`](escapement_base::codec) describes how
 //! they may evolve.
 mod chaining;
 mod correcting;
@@ -8,11 +8,11 @@ mod subject;
 pub use self::{chaining::*, correcting::*, placing::*, reason::*};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::bulk_operation::BulkEvent;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::{CancelCause, Holder, Occurrence, Status};
@@ -186,7 +186,7 @@ pub enum Event {
         /// When the next one is due.
         until: Timestamp,
         /// The delay that the target requested, if it is longer than the back-off.
-        retry_after: Option<crate::base::timestamp::Span>,
+        retry_after: Option<escapement_base::timestamp::Span>,
     },
     /// An execution waits for a worker again.
     TaskRequeued {
@@ -470,7 +470,7 @@ pub enum Event {
         /// The calendar's version now, from 1.
         version: u32,
         /// The calendar's days and windows.
-        calendar: crate::schedule::calendar::Calendar,
+        calendar: escapement_schedule::calendar::Calendar,
     },
     /// A calendar was deleted.
     CalendarDeleted {

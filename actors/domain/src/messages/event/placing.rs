@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, Incarnation, NodeId};
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, Incarnation, NodeId};
-use crate::base::rate::Rate;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::messages::command::WorkerCapabilities;
 use crate::placement::ConcurrencyLimit;
 use crate::placement::configuration::SettingChange;

@@ -1,7 +1,8 @@
 //! The name and subject of each event.
 
+use escapement_base::identifier::{ExecutionId, TaskId};
+
 use super::Event;
-use crate::base::identifier::{ExecutionId, TaskId};
 use crate::hosts::loan::Lent;
 use crate::tasks::change::ChangeEvent;
 use crate::tenants::activity::Activity;

@@ -4,15 +4,15 @@
 //! Invariants: the pause between two such reports of an incident doubles from [`PAUSE_MIN`] to [`PAUSE_MAX`], and the causes
 //! that still wait are reported when it ends; a cause of more than a fifth of the waiting failures is never displaced.
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::planted::Bug;
+use escapement_base::template::first_line;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Detail, IncidentEvent, IncidentKind, Signal, Subject, Tracker};
-use crate::base::planted::Bug;
-use crate::base::template::first_line;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::executions::cause::{Cause, headline};
-use crate::state::footprint::footprint;
 
 /// The event type of a message about new causes.
 pub const ERROR_CHANGED: &str = "TaskErrorChanged";

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::limits::{PROBLEMS_MAX, RESERVED_INCIDENTS};
+use escapement_base::timestamp::Timestamp;
+
 use super::causes::reported;
 use super::{
     Detail, Incident, IncidentEvent, IncidentKind, MessageOutcome, Outbox, Phase, Policy, Selection, Signal,
     Subject, Tracker,
 };
-use crate::base::limits::{PROBLEMS_MAX, RESERVED_INCIDENTS};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 
 impl Tracker {
     /// The events of a new policy. `cluster_head` is the last event of the cluster's log.

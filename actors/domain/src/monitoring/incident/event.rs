@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{Detail, Incident, Phase, Policy, Signal, Subject};
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 
 /// A request that changes a notification's incidents or outboxes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use super::causes::Causes;
 use super::recoveries::Recovery;
 use super::{
     Acknowledgement, Destination, Detail, Incident, IncidentEvent, IncidentKind, Log, MessageEntry, Outbox,
     Phase, Policy, Subject, Tracker,
 };
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
 use crate::messages::record::RecordHeader;
 
 /// The event type of a message that ends an incident whose own last event is no longer stored.

@@ -20,12 +20,11 @@ mod tracker;
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::enum_names;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
-
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
-use crate::base::enum_names;
 
 pub use causes::ERROR_CHANGED;
 pub use event::{IncidentEvent, IncidentRequest, Log, MessageOutcome, Selection};

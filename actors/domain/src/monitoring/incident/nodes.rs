@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+
 use super::{Detail, IncidentKind, Signal, Subject, Tracker};
-use crate::base::identifier::NodeId;
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::hosts::{is_node_host, node_host};
 use crate::state::ClusterState;
 

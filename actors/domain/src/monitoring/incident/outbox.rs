@@ -6,18 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
-use super::{Destination, Detail, ERROR_CHANGED, MessageEntry, Phase, Subject};
-use crate::base::identifier::TaskId;
-use crate::base::limits::{
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::{
     MESSAGE_CAUSES_APART_MAX, MESSAGE_DELAY_MAX, MESSAGE_GATHER_PERIOD, MESSAGE_ITEMS_MAX,
     OUTBOX_NOTICES_MAX, OUTBOX_SUBJECTS_MAX, UNDELIVERED_ITEMS_MAX,
 };
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
-use crate::state::footprint::footprint;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{Destination, Detail, ERROR_CHANGED, MessageEntry, Phase, Subject};
 
 /// Unsent reports of new causes for one subject. The oldest is dropped.
 const CAUSE_REPORTS_MAX: usize = 8;

@@ -5,13 +5,13 @@
 //!
 //! Invariants: no failure is delayed; the reported recoveries of such a task are at least [`STABLE_PERIOD`] apart.
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{Detail, IncidentEvent, Signal, Subject, Tracker};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
-use crate::state::footprint::footprint;
 
 const STABLE_PERIOD: Span = Span::minutes(5);
 

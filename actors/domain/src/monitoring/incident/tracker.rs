@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::causes::Causes;
 use super::recoveries::Recovery;
 use super::{Destination, Detail, IncidentKind, Outbox, Phase, Policy, Subject};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
-use crate::state::footprint::footprint;
 
 /// The incidents and outboxes of one notification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use escapement_base::codec::{self, CodecError};
+use escapement_base::timestamp::Timestamp;
+
 use super::entry::{Counts, DAY_MILLIS, Day, Entry, EntryOutcome, Link, Notes, Verdict};
 use super::{EXCEPTIONS_MAX, LISTED_PER_DAY_MAX};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::{self, CodecError};
 
 /// An offset within it fits in 32 bits.
 const BLOCK_MILLIS: i64 = 32 * DAY_MILLIS;

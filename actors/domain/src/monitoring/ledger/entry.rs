@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use crate::base::day::DAY_MILLIS;
-pub use crate::base::day::Day;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+pub(super) use escapement_base::day::DAY_MILLIS;
+pub use escapement_base::day::Day;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
+
 use crate::executions::state::{Occurrence, Status};
 use crate::messages::event::SkipReason;
 use crate::tasks::definition::MisfirePolicy;

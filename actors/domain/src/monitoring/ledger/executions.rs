@@ -1,12 +1,13 @@
 //! Follows an occurrence from its fire or its skip to its end.
 
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use super::entry::{Cause, Entry, EntryOutcome, Excuse, Link, Resolution, SkippedStep};
 use super::fold::Fold;
 use super::successors::Reach;
 use super::task::OpenRun;
-use crate::base::identifier::{CommandId, ExecutionId, TaskId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
 use crate::executions::state::{CancelCause, Occurrence, Status};
 use crate::messages::event::{Event, GiveUpCause, SkipReason};
 use crate::starts::counting::RunRole;

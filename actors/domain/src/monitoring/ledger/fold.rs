@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
+
 use super::entry::{Entry, Excuse, Resolution};
 use super::rows::{Changes, Key, Rows, Source, load};
 use super::task::{MonitorRow, TaskRow};
 use super::view::Reader;
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
 use crate::dependencies::by_date::DateEvent;
-use crate::encoding::codec;
 use crate::executions::state::Occurrence;
 use crate::hosts::AgentEvent;
 use crate::hosts::loan::LoanFact;

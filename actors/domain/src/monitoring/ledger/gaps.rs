@@ -4,17 +4,18 @@
 
 use std::ops::RangeInclusive;
 
+use escapement_base::identifier::TaskId;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::{BusinessClock, CalendarLookup, Schedule};
+
 use super::entry::{Cause, Day, Entry, EntryOutcome, Excuse, Link};
 use super::fold::Fold;
 use super::successors::Reach;
 use super::task::TaskRow;
 use super::view::Reader;
 use super::{EXCEPTIONS_MAX, LISTED_PER_DAY_MAX};
-use crate::base::identifier::TaskId;
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::messages::event::CorrectionEvent;
-use crate::schedule::{BusinessClock, CalendarLookup, Schedule};
 
 /// As many as a task can make due again after a clock correction.
 const GAPS_MAX: usize = 8;

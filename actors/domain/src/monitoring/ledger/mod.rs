@@ -28,7 +28,7 @@ pub use self::rows::{Changes, Key, NoRows, Source};
 pub use self::standing::Standing;
 pub use self::view::{Reader, TaskDays};
 pub use self::waits::{LeftOut, Place};
-use crate::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 
 /// A task with more occurrences on a day keeps only counts and exceptions for that day.
 pub(crate) const LISTED_PER_DAY_MAX: usize = 24;

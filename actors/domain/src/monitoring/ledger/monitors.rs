@@ -3,11 +3,12 @@
 //! With a schedule, a ping counts for the latest occurrence, or for the next one if that is imminent. With a period, each run is
 //! an occurrence, and so is each ping that is overdue.
 
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
+
 use super::entry::{Cause, EntryOutcome, Link};
 use super::fold::Fold;
 use super::task::MonitorRow;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::Timestamp;
 use crate::executions::state::Status;
 use crate::monitoring::monitor::{MonitorEvent, decide};
 

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Cause, Entry, EntryOutcome, Link};
 use super::fold::Fold;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::Timestamp;
 use crate::dependencies::by_date::{Rerun, RerunEntry};
 
 /// The unfinished reruns that a task remembers. The oldest dates are forgotten first.

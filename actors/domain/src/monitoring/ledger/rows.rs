@@ -5,6 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_base::codec::{self, CodecError};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::calendar::Calendar;
 use serde::de::DeserializeOwned;
 
 use super::PROBLEM_LISTED_FOR;
@@ -12,10 +16,6 @@ use super::block::{Block, number_of};
 use super::entry::Day;
 use super::task::TaskRow;
 use super::waits::WaitRow;
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::{self, CodecError};
-use crate::schedule::calendar::Calendar;
 
 /// The calendars by name, each with the person who saved it.
 pub(super) type Calendars = BTreeMap<Arc<str>, (Arc<str>, Arc<Calendar>)>;

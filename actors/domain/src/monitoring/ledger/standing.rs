@@ -3,14 +3,15 @@
 //! The latest verdict always counts. A task that is due at most four times a day does other work each time, so its earlier
 //! problems count too, for a week. For a more frequent task, the next success covers them.
 
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+
 use super::entry::{Day, Entry, EntryOutcome, Verdict};
 use super::task::{RECENT, TaskRow};
 use super::view::Reader;
 use super::{PROBLEM_LISTED_FOR, RARE_PER_DAY_MAX};
-use crate::base::collecting::SharedSort as _;
-use crate::base::identifier::TaskId;
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::tasks::state::LastExecution;
 
 /// How far back a task's health looks for occurrences that have not started.

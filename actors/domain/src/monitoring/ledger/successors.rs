@@ -7,17 +7,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::trigger::AfterCondition;
+
 use super::block::numbers_of;
 use super::entry::{Cause, Day, Entry, EntryOutcome, Link};
 use super::fold::Fold;
 use super::gaps::Stretch;
 use super::task::TaskRow;
 use super::view::Reader;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::{Span, Timestamp};
 use crate::executions::state::{Occurrence, Status};
 use crate::monitoring::deadline::Deadline;
-use crate::tasks::trigger::AfterCondition;
 
 /// The successors that an outcome stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::trigger::Trigger;
+use escapement_schedule::{BusinessClock, DateRules, LocalClock, Schedule};
 use serde::{Deserialize, Serialize};
 
 use super::entry::{Cause, Day, Entry, EntryOutcome, Excuse, Link, Notes, Verdict};
 use super::reruns::Withdrawal;
-use crate::base::identifier::{CommandId, ExecutionId, TaskId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::messages::event::PauseCause;
 use crate::monitoring::deadline::{Deadline, DeadlineRule};
 use crate::monitoring::monitor::MonitorSettings;
-use crate::schedule::{BusinessClock, DateRules, LocalClock, Schedule};
 use crate::tasks::definition::{Definition, MisfirePolicy};
 use crate::tasks::scheduling_rules::{After, SchedulingRules};
 use crate::tasks::state::PauseTerms;
-use crate::tasks::trigger::Trigger;
 
 /// How long a late occurrence stays in the overview.
 pub(super) const RECENT: Span = Span::hours(24);

@@ -7,14 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
+
 use super::block::{number_of, numbers_of};
 use super::entry::{Counts, Day, Entry};
 use super::gaps::Stretch;
 use super::rows::{Rows, Source};
 use super::task::TaskRow;
-use crate::base::collecting::CollectTree as _;
-use crate::base::identifier::TaskId;
-use crate::base::timestamp::Timestamp;
 
 /// A ledger at one moment.
 #[derive(Clone, Copy)]

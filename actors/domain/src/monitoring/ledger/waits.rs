@@ -5,15 +5,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::entry::Cause;
 use super::fold::Fold;
 use super::view::Reader;
 use super::{PROBLEM_LISTED_FOR, START_GRACE};
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::{CancelCause, Holder, Occurrence};
 use crate::messages::event::{Event, SkipReason};

@@ -1,9 +1,10 @@
 //! Decisions about one monitor: which ping it expects, which run a ping belongs to, and its state.
 
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+
 use super::state::{Expectation, Monitor, MonitorRun, MonitorState};
 use super::{EARLY_PING_MAX, PingKind};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::executions::state::Occurrence;
 use crate::tasks::state::{Phase, Task};
 

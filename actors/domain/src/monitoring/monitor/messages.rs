@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::enum_names;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::state::{Expectation, MonitorRun, MonitorSettings, MonitorState};
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::failure::Failure;
 use crate::executions::state::Occurrence;
 use crate::tasks::sealed::Sealed;
-use crate::base::enum_names;
 
 /// The SHA-256 digest of the secret part of a ping URL.
 pub type KeyDigest = [u8; 32];

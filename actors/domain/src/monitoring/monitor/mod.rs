@@ -17,7 +17,8 @@ pub use self::messages::{
 };
 pub use self::state::{Expectation, Monitor, MonitorRun, MonitorSettings, MonitorState, slug_of};
 
-use crate::base::timestamp::Span;
+use escapement_base::timestamp::Span;
+
 use crate::tasks::scheduling_rules::{Requirement, SchedulingRules};
 
 /// The queue that marks a task as a monitor. No worker serves it.

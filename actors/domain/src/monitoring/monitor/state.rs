@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use escapement_base::enum_names;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::trigger::Trigger;
 use serde::{Deserialize, Serialize};
 
 use super::messages::{MonitorEvent, PingKind};
-use crate::base::identifier::ExecutionId;
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::messages::event::Event;
 use crate::tasks::definition::Definition;
-use crate::tasks::trigger::Trigger;
-use crate::base::enum_names;
 
 /// The health of a monitored job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

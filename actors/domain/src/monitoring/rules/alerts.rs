@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::limits::{ALERTS_MAX, ALERTS_RAISED_MAX};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::limits::{ALERTS_MAX, ALERTS_RAISED_MAX};
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};
 use crate::monitoring::alert::{AlertEvent, AlertFinding, AlertRequest};
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
-use crate::state::footprint::{Counted, account, footprint};
+use crate::state::footprint::{Counted, account};
 use crate::tenants::rules::security::of;
 use crate::tenants::rules::shards::Transfer;
 

@@ -11,14 +11,15 @@ mod reaching_back;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::limits::{DEADLINES_PER_COMMAND_MAX, WATCHES_PER_TASK_MAX};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::limits::{DEADLINES_PER_COMMAND_MAX, WATCHES_PER_TASK_MAX};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::inputs::{ExecutionInputs, StartOptions};
 use crate::executions::state::{Occurrence, Status};
 use crate::messages::event::{Event, SkipReason};
@@ -30,7 +31,7 @@ use crate::starts::counting::RunRole;
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
 use crate::state::assertions::Asserted as _;
-use crate::state::footprint::{Counted, account, footprint};
+use crate::state::footprint::{Counted, account};
 use crate::tenants::rules::shards::Transfer;
 
 /// The latest successful attempt makes up one in this many parts of the usual duration.

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::{NOTIFICATIONS_DUE_PER_COMMAND_MAX, SIGNALS_PER_COMMAND_MAX};
+use escapement_base::timestamp::Timestamp;
+
 use super::notifications::StoredNotification;
-use crate::base::identifier::TenantId;
-use crate::base::limits::{NOTIFICATIONS_DUE_PER_COMMAND_MAX, SIGNALS_PER_COMMAND_MAX};
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};
 use crate::monitoring::incident::{

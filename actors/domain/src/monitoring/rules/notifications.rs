@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chrono_tz::Tz;
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::NOTIFICATIONS_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::limits::NOTIFICATIONS_MAX;
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::record::{Record, RecordHeader};
 use crate::messages::response::{Accepted, Rejection};
@@ -18,7 +19,7 @@ use crate::monitoring::incident::{IncidentEvent, IncidentRequest, Log, Selection
 use crate::monitoring::notification::{Delivery, FailureStreak, NotificationEvent, NotificationRequest};
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
-use crate::state::footprint::{Counted, account, footprint};
+use crate::state::footprint::{Counted, account};
 use crate::tasks::sealed::Sealed;
 use crate::tenants::rules::security::of;
 use crate::tenants::rules::shards::Transfer;

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::TenantId;
-use crate::base::limits::{BREAKERS_MAX, BREAKERS_PER_COMMAND_MAX};
-use crate::base::timestamp::Timestamp;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::{BREAKERS_MAX, BREAKERS_PER_COMMAND_MAX};
+use escapement_base::timestamp::Timestamp;
+
 use crate::executions::failure::FailureClass;
 use crate::executions::state::Execution;
 use crate::messages::event::{Event, GiveUpCause, PlacementEvent};

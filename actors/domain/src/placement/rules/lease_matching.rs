@@ -12,10 +12,11 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::limits::LEASES_PER_COMMAND_MAX;
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::limits::LEASES_PER_COMMAND_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+
 use crate::encoding::capability::Capability;
 use crate::executions::state::{Execution, Holder, Stage};
 use crate::placement::lease::{LeaseEvent, worker_digest};

@@ -7,16 +7,17 @@
 
 use std::sync::Arc;
 
-use super::lease_matching::{Isolation, worker_of};
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::limits::{
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::limits::{
     ATTENDANCE_GRACE, ATTENDANCES_PER_COMMAND_MAX, ERROR_BYTES_MAX, GRANTS_PER_COMMAND_MAX,
     LEASE_ENDS_PER_COMMAND_MAX, LEASES_PER_COMMAND_MAX, RESULTS_PER_COMMAND_MAX,
 };
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+
+use super::lease_matching::{Isolation, worker_of};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::artifact::Artifact;
 use crate::executions::decide as execution_rules;
 use crate::executions::failure::{Failure, FailureClass};

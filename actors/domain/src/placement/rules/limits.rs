@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::limits::{LIMITS_MAX, PAUSED_QUEUES_MAX, POOLS_MAX, RESOURCES_PER_TASK_MAX};
-use crate::base::rate::Rate;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::limits::{LIMITS_MAX, PAUSED_QUEUES_MAX, POOLS_MAX, RESOURCES_PER_TASK_MAX};
+use escapement_base::rate::Rate;
+
 use crate::encoding::capability::Capability;
 use crate::executions::state::Status;
 use crate::messages::event::{Event, PlacementEvent};

@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::base::identifier::ExecutionId;
-use crate::base::limits::POOL_MEMBERS_MAX;
-use crate::base::planted::Bug;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::POOL_MEMBERS_MAX;
+use escapement_base::planted::Bug;
+
 use crate::executions::state::Execution;
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::identifier::TenantId;
-use crate::base::timestamp::Timestamp;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
+
 use crate::executions::state::{Execution, Stage, Status};
 use crate::placement::Queue;
 use crate::state::ClusterState;

@@ -8,8 +8,9 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::TenantId;
-use crate::base::limits::ATTENDANCES_PER_COMMAND_MAX;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::ATTENDANCES_PER_COMMAND_MAX;
+
 use crate::messages::event::{Event, PlacementEvent};
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::apply::{ApplyContext, check_limit};

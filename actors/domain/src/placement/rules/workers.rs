@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
-use crate::base::limits::{DRAINED_NODES_MAX, LOSSES_PER_COMMAND_MAX, SETTINGS_MAX, SLOTS_MAX};
-use crate::base::timestamp::{Span, Timestamp};
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, Incarnation, NodeId, TenantId};
+use escapement_base::limits::{DRAINED_NODES_MAX, LOSSES_PER_COMMAND_MAX, SETTINGS_MAX, SLOTS_MAX};
+use escapement_base::timestamp::{Span, Timestamp};
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::decide as execution_rules;
 use crate::hosts::node_host;
 use crate::messages::command::WorkerCapabilities;

@@ -7,14 +7,15 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::{CommandId, TaskId, TenantId};
+use escapement_base::limits::{BACKFILL_CONCURRENCY_MAX, BACKFILL_INSTANTS_MAX, BACKFILLS_PER_TASK_MAX};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{CommandId, TaskId, TenantId};
-use crate::base::limits::{BACKFILL_CONCURRENCY_MAX, BACKFILL_INSTANTS_MAX, BACKFILLS_PER_TASK_MAX};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::decide as execution_rules;
 use crate::executions::state::{CancelCause, Execution, Occurrence};
 use crate::messages::event::Event;
@@ -28,7 +29,7 @@ use crate::state::apply::{ApplyContext, check_limit};
 use crate::state::assertions::Asserted as _;
 use crate::state::budget::Work;
 use crate::state::evolve::not_handled;
-use crate::state::footprint::{Counted, account, footprint};
+use crate::state::footprint::{Counted, account};
 use crate::tasks::parameters;
 use crate::tasks::sealed::Sealed;
 use crate::tenants::rules::shards::Transfer;

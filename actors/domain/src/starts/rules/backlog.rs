@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use escapement_base::identifier::{CommandId, ExecutionId};
+use escapement_base::limits::{FIRES_PER_COMMAND_MAX, OPEN_EXECUTIONS_PER_TASK_MAX};
+
 use super::decision::JobKeys;
-use crate::base::identifier::{CommandId, ExecutionId};
-use crate::base::limits::{FIRES_PER_COMMAND_MAX, OPEN_EXECUTIONS_PER_TASK_MAX};
 use crate::executions::decide as execution_rules;
 use crate::executions::state::Stage;
 use crate::executions::state::{CancelCause, Execution, Occurrence};

@@ -4,16 +4,17 @@
 
 use std::borrow::Cow;
 
-use crate::base::identifier::TenantId;
-use crate::base::limits::CHAIN_TASKS_MAX;
-use crate::base::timestamp::Timestamp;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::CHAIN_TASKS_MAX;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::calendar::Calendar;
+use escapement_schedule::trigger::Trigger;
+use escapement_schedule::{BusinessClock, LocalClock};
+
 use crate::executions::state::{Execution, Occurrence};
-use crate::schedule::calendar::Calendar;
-use crate::schedule::{BusinessClock, LocalClock};
 use crate::starts::run_values::BusinessDates;
 use crate::state::ClusterState;
 use crate::tasks::definition::Definition;
-use crate::tasks::trigger::Trigger;
 
 /// The time that gives an occurrence its date. A manual move does not change it.
 pub(crate) fn dated_time(occurrence: Occurrence, scheduled_at: Timestamp) -> Timestamp {

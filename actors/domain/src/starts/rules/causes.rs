@@ -1,8 +1,9 @@
 //! The cause of an execution, as the JSON document from which it takes its inputs.
 
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::json::quoted;
-use crate::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::json::quoted;
+use escapement_base::timestamp::Timestamp;
+
 use crate::executions::state::{Execution, Occurrence};
 use crate::state::ClusterState;
 use crate::tasks::scheduling_rules::SchedulingRules;

@@ -2,12 +2,13 @@
 //!
 //! Invariant: of two requests that have both found an occurrence without a closure, only the first is accepted.
 
-use crate::base::day::Day;
-use crate::base::identifier::{CommandId, ExecutionId, TaskId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec::Since;
+use escapement_base::day::Day;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::inputs::StartOptions;
 use crate::executions::state::Occurrence;
 use crate::messages::command::Reopening;

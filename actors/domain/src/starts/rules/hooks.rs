@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::{CommandId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{CommandId, TenantId};
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::record::{Hash, Record};
 use crate::messages::response::{Accepted, Rejection};
@@ -20,7 +21,7 @@ use crate::starts::hook::{
 };
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
-use crate::state::footprint::{Counted, account, footprint};
+use crate::state::footprint::{Counted, account};
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::Task;
 use crate::tenants::rules::security::of;

@@ -1,11 +1,12 @@
 //! What the schedules of a run's first task say about the run. This reads time zone data, so no command may depend on it.
 
+use escapement_base::day::Day;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::BusinessClock;
+
 use super::business_dates::dated_time;
-use crate::base::day::Day;
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::timestamp::Timestamp;
 use crate::executions::state::Execution;
-use crate::schedule::BusinessClock;
 use crate::state::ClusterState;
 use crate::tasks::plan::Timetable;
 use crate::tasks::scheduling_rules::Timing;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::base::identifier::{TaskId, TenantId};
+use escapement_base::identifier::{TaskId, TenantId};
+
 use crate::state::footprint::{Counted, account};
 use crate::tasks::scheduling_rules::SchedulingRules;
 use crate::tasks::state::Task;

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::json::{Alteration, Json};
+use escapement_base::{braces, template};
+
 use super::run_references::{RunIdentity, fill_defaults};
-use crate::base::braces;
-use crate::base::json::{Alteration, Json};
-use crate::base::template;
 use crate::encoding::capability::Capability;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::Occurrence;

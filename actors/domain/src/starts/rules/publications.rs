@@ -8,19 +8,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::footprint;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use escapement_base::json::Json;
+use escapement_base::limits::{
+    EVENT_EXECUTIONS_LISTED_MAX, EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX,
+    JOBS_PER_TASK_MAX, LISTENERS_PER_COMMAND_MAX,
+};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::base::collecting::SharedSort as _;
-use crate::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
-use crate::base::json::Json;
-use crate::base::limits::JOBS_PER_TASK_MAX;
-use crate::base::limits::{
-    EVENT_EXECUTIONS_LISTED_MAX, EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX,
-    LISTENERS_PER_COMMAND_MAX,
-};
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::Occurrence;
 use crate::messages::event::{Distribution, Event};
 use crate::messages::record::Record;
@@ -32,7 +32,7 @@ use crate::state::apply::{ApplyContext, check_limit};
 use crate::state::assertions::Asserted as _;
 use crate::state::budget::{JSON_BYTE_COST, VISIT_COST, Work};
 use crate::state::evolve::not_handled;
-use crate::state::footprint::{Counted, Tally, account, footprint};
+use crate::state::footprint::{Counted, Tally, account};
 use crate::tasks::sealed::Sealed;
 use crate::tenants::rules::shards::Transfer;
 

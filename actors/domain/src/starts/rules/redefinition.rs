@@ -4,10 +4,11 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::limits::REDEFINED_BYTES_MAX;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::limits::REDEFINED_BYTES_MAX;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::{Execution, Stage, Status};
 use crate::messages::event::Event;

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::Occurrence;
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};

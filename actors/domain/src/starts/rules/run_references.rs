@@ -4,24 +4,25 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::braces;
+use escapement_base::day::Day;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::json::{Json, quoted};
+use escapement_base::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_base::template::as_text;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::ZoneOffsets;
+use escapement_schedule::trigger::Trigger;
+
 use super::business_dates::dated_time;
-use crate::base::braces;
-use crate::base::day::Day;
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::json::{Json, quoted};
-use crate::base::limits::PARAMETER_VALUES_BYTES_MAX;
-use crate::base::template::as_text;
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
 use crate::executions::inputs::{ExecutionInputs, StartOptions};
 use crate::executions::state::{Execution, Occurrence};
-use crate::schedule::ZoneOffsets;
 use crate::starts::counting::RunRole;
 use crate::starts::run_values::{self, BusinessDates, TASK_NAME};
 use crate::state::ClusterState;
 use crate::tasks::definition::Definition;
 use crate::tasks::parameters::Parameter;
-use crate::tasks::trigger::Trigger;
 
 /// The units of work for formatting the values of a run.
 const VALUES_COST: usize = 4_096;

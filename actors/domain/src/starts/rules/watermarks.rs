@@ -8,14 +8,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::braces;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::json::{Alteration, Json};
+use escapement_base::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_base::planted::Bug;
+
 use super::parameters::title_of;
 use super::run_references::fill_defaults;
-use crate::base::braces;
-use crate::base::collecting::CollectTree as _;
-use crate::base::identifier::ExecutionId;
-use crate::base::json::{Alteration, Json};
-use crate::base::limits::PARAMETER_VALUES_BYTES_MAX;
-use crate::base::planted::Bug;
 use crate::encoding::capability::Capability;
 use crate::executions::inputs::{ExecutionInputs, StartOptions};
 use crate::executions::state::{Execution, Occurrence};

@@ -12,13 +12,15 @@ use std::collections::BTreeMap;
 
 pub(crate) use self::sources::bytes_of_rules;
 pub(crate) use self::sources::{Body, Sources};
+use escapement_base::footprint::require_flat;
+use escapement_base::identifier::{TaskId, TenantId};
+
 use super::ClusterState;
-use crate::base::identifier::{TaskId, TenantId};
 use crate::encoding::capability::Capability;
 use crate::executions::state::Execution;
 use crate::placement::rules::lease_matching::JobIndex;
 use crate::placement::rules::queue_counts::QueueCounts;
-use crate::state::footprint::{Account, Tally, account, require_flat};
+use crate::state::footprint::{Account, Tally, account};
 use crate::tasks::sealed::Sealed;
 use crate::tenants::memory::MemoryUsage;
 

@@ -10,10 +10,13 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::planted::Bug;
+use escapement_base::footprint;
+use escapement_base::footprint::Footprint;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::planted::Bug;
+
 use crate::executions::state::Execution;
-use crate::state::footprint::{Footprint, Tally, account, footprint};
+use crate::state::footprint::{Tally, account};
 use crate::state::index::Index;
 use crate::state::slots::Slots;
 use crate::tasks::scheduling_rules::SchedulingRules;

@@ -11,10 +11,9 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::OnceLock;
 
+use escapement_base::footprint::{Footprint, tree_entry};
+use escapement_base::identifier::TenantId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use super::{Footprint, tree_entry};
-use crate::base::identifier::TenantId;
 
 /// A part of the state that holds the items of many tenants.
 pub(crate) trait Account {
@@ -37,9 +36,9 @@ macro_rules! account {
         $(free: $($free:ident = $reason:literal),+;)?
     }) => {
         impl $crate::state::footprint::Account for $type {
-            fn held(&self, _tenant: Option<$crate::base::identifier::TenantId>) -> u64 {
+            fn held(&self, _tenant: Option<escapement_base::identifier::TenantId>) -> u64 {
                 let Self { $($($counted: _,)+)? $($($flat,)+)? $($($free: _,)+)? } = self;
-                $(let _never_called = || { $($crate::state::footprint::require_flat($flat);)+ };)?
+                $(let _never_called = || { $(escapement_base::footprint::require_flat($flat);)+ };)?
                 0 $($(+ $crate::state::footprint::Account::held(&self.$counted, _tenant))+)?
             }
 
@@ -273,7 +272,8 @@ impl<K: Footprint + Clone + Ord, V: Footprint, const I: usize> Footprint for Cou
 
     fn heap(&self) -> usize {
         let entry_bytes = K::SIZE + V::SIZE;
-        let unused = super::tree(self.len(), entry_bytes) - self.len() * tree_entry(entry_bytes);
+        let unused =
+            escapement_base::footprint::tree(self.len(), entry_bytes) - self.len() * tree_entry(entry_bytes);
         unused + self.held(None) as usize
     }
 }

@@ -1,6 +1,5 @@
 //! The footprints of rules, and of the parts of a definition that the plan of a workflow holds decoded.
 
-use super::footprint;
 use crate::hosts::{BatchSize, HostRequirement, HostSelector, Hosts};
 use crate::monitoring::deadline::DeadlineRule;
 use crate::tasks::action::{
@@ -15,6 +14,7 @@ use crate::workflows::{
     Approval, Axis, Call, CallAuthor, CheckoutOptions, Plan, PlannedStep, Step, StepOptions, StepWork,
     Workspace, WorkspaceRun,
 };
+use escapement_base::footprint;
 
 footprint! {
     SchedulingRules, 368 {

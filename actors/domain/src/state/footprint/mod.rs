@@ -4,7 +4,4 @@ mod counted;
 mod definitions;
 mod values;
 
-pub(crate) use escapement_base::footprint;
-pub(crate) use escapement_base::footprint::*;
-
 pub(crate) use self::counted::{Account, Charge, Counted, Meter, Recounted, Tally, account};

@@ -1,7 +1,7 @@
 //! The footprints of stored types whose fields are public. A type with private fields has its footprint beside it.
 
-use super::footprint;
-use crate::encoding::codec;
+use escapement_base::codec;
+
 use crate::executions::bulk_operation::{BulkEnd, BulkOperation, RefusalGroup};
 use crate::executions::cause::Cause;
 use crate::executions::filter::ExecutionFilter;
@@ -35,6 +35,7 @@ use crate::tenants::security::{ApiKey, KeyLimits, SecretScope};
 use crate::timers::TimerOrigin;
 use crate::workflows::split::{SplitState, TestShard};
 use crate::workflows::{KeptStep, RecalledWorkflow, StepSkip};
+use escapement_base::footprint;
 
 footprint! {
     Task, 160 {

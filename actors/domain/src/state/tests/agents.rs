@@ -1,7 +1,8 @@
 //! Agents: joining, placement on hosts, runs on each host, and the loss of contact.
 
+use escapement_base::codec::Since;
+
 use super::*;
-use crate::encoding::codec::Since;
 use crate::hosts::{
     self, AgentEnd, AgentRejection, AgentReport, AgentRequest, AttemptUpdate, BatchSize, HostSelector, Hosts,
     IfOffline, JoinToken, Labels, RunOn,

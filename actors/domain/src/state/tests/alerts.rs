@@ -1,7 +1,8 @@
 //! Alert rules: an alert is raised once, until it is resolved or the rule changes.
 
+use escapement_base::codec::Since;
+
 use super::*;
-use crate::encoding::codec::Since;
 use crate::monitoring::alert::{AlertFinding, AlertRequest};
 
 const SLOW: (TaskId, ExecutionId) = (TaskId(7), ExecutionId(70));

@@ -1,9 +1,10 @@
 //! Rotation and suspension of API keys.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::REPLACED_SECRETS_MAX;
+
 use super::*;
-use crate::base::limits::REPLACED_SECRETS_MAX;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::tenants::rules::api_keys::KeyRefusal;
 use crate::tenants::rules::security::StoredApiKey;
 use crate::tenants::security::{ApiKey, KeyLimits, SecurityRequest, Suspension};

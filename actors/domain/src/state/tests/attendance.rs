@@ -1,8 +1,9 @@
 //! Queues at which external workers wait, and their places in the wait lists of pools.
 
+use escapement_base::limits::ATTENDANCE_GRACE;
+
 use super::leases::{WAIT, complete, lease, queued, world_with};
 use super::*;
-use crate::base::limits::ATTENDANCE_GRACE;
 use crate::placement::ConcurrencyLimit;
 
 /// A pool of capacity one, needed by a queue task and by a node task that holds it and has two more

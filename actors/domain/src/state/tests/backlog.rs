@@ -1,9 +1,10 @@
 //! Jobs beyond a task's listed executions, bulk starts, and attempts that workers return.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
+
 use super::leases::{complete, lease, queued};
 use super::*;
-use crate::base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
-use crate::encoding::codec::Since;
 use crate::executions::state::Stage;
 use crate::tasks::parameters::Parameter;
 use crate::workflows::WorkflowRequest;

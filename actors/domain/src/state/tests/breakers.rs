@@ -1,7 +1,8 @@
 //! Circuit breakers: opening, probing and closing.
 
+use escapement_base::limits::BREAKERS_MAX;
+
 use super::*;
-use crate::base::limits::BREAKERS_MAX;
 use crate::executions::failure::FailureClass;
 use crate::placement::{BreakerState, WaitsFor};
 use crate::tasks::action::{Completion, HttpAction};

@@ -1,9 +1,10 @@
 //! Bulk operations.
 
+use escapement_base::identifier::{CommandId, ExecutionId};
+use escapement_base::timestamp::Timestamp;
+
 use super::starts::reopening;
 use super::{World, definition, restored};
-use crate::base::identifier::{CommandId, ExecutionId};
-use crate::base::timestamp::Timestamp;
 use crate::executions::bulk_operation::{
     BulkAction, BulkOperation, BulkRequest, BulkStep, ENDED_MAX, RUNNING_MAX,
 };

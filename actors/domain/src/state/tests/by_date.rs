@@ -4,17 +4,19 @@ mod awaited_dates;
 mod listed_after;
 mod waits;
 
+use escapement_base::codec::Since;
+use escapement_base::day::Day;
+use escapement_schedule::DateRules;
+use escapement_schedule::trigger::{AfterCondition, Dst, Syntax};
+
 use super::chains::after;
 use super::*;
-use crate::base::day::Day;
 use crate::dependencies::by_date::{DateEvent, DateRequest, Rerun, RerunRejection, RerunStart};
-use crate::encoding::codec::Since;
 use crate::monitoring::deadline::Deadline;
 use crate::monitoring::ledger::{Ledger, NoRows};
-use crate::schedule::DateRules;
 use crate::starts::{NewJob, StartRequest};
 use crate::tasks::parameters::Parameter;
-use crate::tasks::trigger::{AfterCondition, Dst, Syntax, TriggerOptions};
+use crate::tasks::trigger_options::TriggerOptions;
 use crate::workflows::{Step, StepWork, Wait as Awaited};
 
 const HOUR: i64 = 3_600_000;
@@ -271,7 +273,8 @@ fn a_new_join_gets_earlier_successes_and_runs_for_none_of_their_dates() {
     assert_eq!(Vec::from_iter(world.replica.unrecalled_tasks()), [(world.tenant(), PRICES)]);
 
     let success = |day: i32| {
-        let execution = crate::executions::state::Occurrence::Manual(CommandId(0)).execution_id(PRICES, time_of(PRICES, day.into()));
+        let execution = crate::executions::state::Occurrence::Manual(CommandId(0))
+            .execution_id(PRICES, time_of(PRICES, day.into()));
         (
             Day(day),
             crate::dependencies::rules::chains::StepOutcome {

@@ -1,7 +1,8 @@
 //! An instant that a calendar forbids is always skipped with that reason, and never counted as missed.
 
+use escapement_schedule::calendar::{Calendar, CalendarMode};
+
 use super::*;
-use crate::schedule::calendar::{Calendar, CalendarMode};
 use crate::tasks::definition::MisfirePolicy;
 
 const DAY: i64 = 86_400_000;

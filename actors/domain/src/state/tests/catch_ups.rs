@@ -1,7 +1,8 @@
 //! A catch-up runs an occurrence at most once, in turn with its task, and a restored task keeps what was decided about it.
 
+use escapement_base::codec::Since;
+
 use super::*;
-use crate::encoding::codec::Since;
 use crate::messages::command::{OccurrenceOverride, TaskChange, TaskChanges};
 use crate::starts::rules::backfills::CatchUps;
 use crate::starts::{BackfillValues, NewJob, StartRequest};
@@ -138,7 +139,7 @@ fn of_two_requests_that_found_an_occurrence_open_only_the_first_is_accepted() {
     let requests = |as_of| -> [Request; 3] {
         let jobs = vec![NewJob { scheduled_at: Some(at), as_of: Some(as_of), ..NewJob::default() }];
         let values = BackfillValues::default();
-        let date = crate::base::day::Day(0);
+        let date = escapement_base::day::Day(0);
         [
             StartRequest::Run { task, jobs, override_reason: None }.into(),
             StartRequest::MakeUp { task, instants: vec![at], concurrency: 1, as_of, values, since: Since }

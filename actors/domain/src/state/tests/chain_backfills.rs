@@ -1,10 +1,11 @@
 //! Steps share their run's scheduled time, and a backfill counts whole runs.
 
+use escapement_schedule::trigger::AfterCondition::AllSucceeded;
+
 use super::chains::{after, manual};
 use super::*;
 use crate::messages::event::SkipReason;
 use crate::monitoring::deadline::Deadline;
-use crate::tasks::trigger::AfterCondition::AllSucceeded;
 
 const LOAD: TaskId = TaskId(2);
 

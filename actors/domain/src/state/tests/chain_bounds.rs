@@ -1,10 +1,11 @@
 //! Chain validation: no cycles, no unknown tasks, bounded size, and no deletion of a task that others depend
 //! on.
 
+use escapement_base::limits::{CHAIN_DEPTH_MAX, CHAIN_TASKS_MAX, SUCCESSORS_PER_TASK_MAX};
+use escapement_schedule::trigger::AfterCondition::AllDone;
+
 use super::chains::{after, chain, manual};
 use super::*;
-use crate::base::limits::{CHAIN_DEPTH_MAX, CHAIN_TASKS_MAX, SUCCESSORS_PER_TASK_MAX};
-use crate::tasks::trigger::AfterCondition::AllDone;
 
 fn create(world: &mut World, task: u128, tasks: &[u128]) -> Result<TaskId, Rejection> {
     let new = new_task(task, &after(tasks, AllDone), None);

@@ -1,8 +1,9 @@
 //! A task that joins scheduled tasks stays aligned with their schedules after a failure.
 
+use escapement_schedule::trigger::AfterCondition::AllSucceeded;
+
 use super::chains::after;
 use super::*;
-use crate::tasks::trigger::AfterCondition::AllSucceeded;
 
 const HOUR: i64 = 3_600_000;
 const DAY: i64 = 24 * HOUR;

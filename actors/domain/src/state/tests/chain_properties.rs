@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::enum_names::EnumNames as _;
+use escapement_schedule::trigger::AfterCondition;
 use proptest::prelude::*;
 
 use super::chains::{after, manual};
 use super::*;
-use crate::base::enum_names::EnumNames as _;
 use crate::executions::state::Occurrence;
 use crate::messages::event::RunEvent;
-use crate::tasks::trigger::AfterCondition;
 
 const TASKS: u128 = 6;
 

@@ -1,11 +1,12 @@
 //! Whole runs: cancelled, retried from the failed step, and resumed by retrying one execution.
 
+use escapement_schedule::trigger::AfterCondition::{self, AllDone, AllSucceeded, AnyFailed};
+
 use super::chains::{chain, unsuccessful};
 use super::*;
 use crate::executions::state::Occurrence;
 use crate::messages::command::{RecalledRun, RecalledStep, Reopening};
 use crate::messages::event::RunEvent;
-use crate::tasks::trigger::AfterCondition::{self, AllDone, AllSucceeded, AnyFailed};
 
 impl World {
     /// A run as the read models report it.

@@ -1,8 +1,9 @@
 //! Retries of steps that were skipped.
 
+use escapement_base::codec::Since;
+
 use super::chain_backfills::pipeline;
 use super::*;
-use crate::encoding::codec::Since;
 use crate::messages::command::{RecalledRun, RecalledSkip, Reopening};
 use crate::messages::event::{ForcedStep, RunEvent};
 

@@ -1,10 +1,11 @@
 //! A dependent task starts once per run, as soon as its condition is determined, or is skipped with the
 //! reason.
 
+use escapement_schedule::trigger::AfterCondition::{self, AllDone, AllSucceeded, AnyFailed};
+
 use super::*;
 use crate::executions::state::Occurrence;
 use crate::messages::event::SkipReason;
-use crate::tasks::trigger::AfterCondition::{self, AllDone, AllSucceeded, AnyFailed};
 
 pub(super) fn after(tasks: &[u128], condition: AfterCondition) -> Definition {
     let tasks = tasks.iter().copied().map(TaskId).collect();
@@ -329,7 +330,7 @@ fn without_metering_more_steps_than_one_command_may_begin_are_continued() {
     let report = Report { node: WORKER.0, incarnation: WORKER.1, sequence: 1, results };
     world.scheduler(Request::Report(report)).expect("accepted");
     let begun = |world: &World| runs.iter().map(|run| world.began(*run).len()).sum::<usize>();
-    assert_eq!(begun(&world), crate::base::limits::STEPS_PER_COMMAND_MAX);
+    assert_eq!(begun(&world), escapement_base::limits::STEPS_PER_COMMAND_MAX);
     assert!(world.replica.left_over());
     world.scheduler(Request::Continue).expect("goes on");
     assert_eq!(begun(&world), 9 * 64);
@@ -353,7 +354,7 @@ fn an_after_in_a_list_begins_a_run_of_its_own_and_leaves_the_schedule_alone() {
     let hourly = Trigger::Interval { every: Span::hours(1), anchor: None };
     let schedules = vec![hourly, after(&[1], AllSucceeded).trigger];
     let listed = Definition {
-        trigger: Trigger::Schedules { schedules, since: crate::encoding::codec::Since },
+        trigger: Trigger::Schedules { schedules, since: escapement_base::codec::Since },
         ..definition()
     };
     let due = world.now + 3_600_000;

@@ -1,8 +1,9 @@
 //! Tasks and deadlines after a clock that ran ahead is corrected.
 
+use escapement_base::codec::Since;
+use escapement_base::timestamp::Stamp;
+
 use super::*;
-use crate::base::timestamp::Stamp;
-use crate::encoding::codec::Since;
 use crate::executions::state::Stage;
 use crate::messages::command::SetBack;
 use crate::messages::event::CorrectionEvent;
@@ -108,7 +109,7 @@ fn skipped_instants_run_and_early_ones_do_not_run_again() {
 
 #[test]
 fn a_task_that_is_rewound_after_its_next_instant_still_runs_it() {
-    for (format, is_run) in [(crate::encoding::codec::VERSION, true), (24, false)] {
+    for (format, is_run) in [(escapement_base::codec::VERSION, true), (24, false)] {
         let mut world = in_format(format, || World::with_worker(1_000));
         let task = world.create(1, &every_minute(MisfirePolicy::RunAll), Some(FIRST));
         world.live(task, FIRST + MINUTE);

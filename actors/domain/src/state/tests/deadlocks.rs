@@ -1,7 +1,8 @@
 //! Runs that wait for each other through pools, limits and calls.
 
+use escapement_base::codec::Since;
+
 use super::*;
-use crate::encoding::codec::Since;
 use crate::hosts::AgentRequest;
 use crate::hosts::instance::InstanceRequest;
 use crate::messages::event::GiveUpCause;

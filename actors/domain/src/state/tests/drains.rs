@@ -1,8 +1,9 @@
 //! Drains of agents that end, and the incidents of dead nodes.
 
+use escapement_base::codec::Since;
+
 use super::agents::{named, on};
 use super::*;
-use crate::encoding::codec::Since;
 use crate::hosts::AgentRequest;
 use crate::monitoring::incident::{NodeWatch, Tracker};
 use crate::tasks::state::PauseTerms;

@@ -1,7 +1,8 @@
 //! Pauses with an end time.
 
+use escapement_base::codec::Since;
+
 use super::*;
-use crate::encoding::codec::Since;
 use crate::tasks::state::{PauseTerms, Phase};
 
 const UNTIL: i64 = 5_000_000;

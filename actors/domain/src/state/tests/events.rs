@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use escapement_base::limits::LISTENERS_PER_COMMAND_MAX;
+
 use super::*;
-use crate::base::limits::LISTENERS_PER_COMMAND_MAX;
 use crate::encoding::capability::Capability;
 use crate::executions::state::Occurrence;
 use crate::messages::command::Reopening;
 use crate::messages::event::SkipReason;
 use crate::starts::UnstartedCause;
-use crate::tasks::trigger::TriggerOptions;
+use crate::tasks::trigger_options::TriggerOptions;
 
 /// A trigger on `build.finished` with this filter.
 pub(super) fn on_finished(filter: &[(&str, &str)]) -> Trigger {
@@ -63,7 +64,7 @@ fn through_a_snapshot(world: &mut World) {
 }
 
 fn listener_if(text: &str) -> Definition {
-    let expression = crate::expression::Expression::parse(text, &["event"]).expect("valid");
+    let expression = escapement_expression::Expression::parse(text, &["event"]).expect("valid");
     let mut definition = listener(&[]);
     let trigger = TriggerOptions { filter: Some(expression), ..TriggerOptions::default() };
     definition.trigger_options = vec![trigger];
@@ -89,7 +90,7 @@ fn an_event_starts_a_task_only_if_its_expression_is_true() {
     assert_eq!(fired(&world, event), [1, 3, 4, 5]);
     assert_eq!(Vec::from_iter(world.open().iter().map(|open| open.task.0).collect::<BTreeSet<_>>()), [1, 5]);
     assert_eq!(
-        crate::encoding::codec::encode(&crate::tasks::scheduling_rules::SchedulingRules::of(&definitions[0]))
+        escapement_base::codec::encode(&crate::tasks::scheduling_rules::SchedulingRules::of(&definitions[0]))
             [0],
         24
     );

@@ -118,7 +118,10 @@ fn logged_time_never_goes_back() {
 fn a_once_task_that_ran_is_finished() {
     let mut world = World::with_worker(8);
     let once = Definition {
-        trigger: Trigger::Once { at: Timestamp(1_000_100), if_past: crate::tasks::trigger::IfPast::Refuse },
+        trigger: Trigger::Once {
+            at: Timestamp(1_000_100),
+            if_past: escapement_schedule::trigger::IfPast::Refuse,
+        },
         ..definition()
     };
     let task = world.create(1, &once, Some(1_000_100));

@@ -1,9 +1,9 @@
 //! Retries after a failed attempt: failure classes, requested delays and failed items.
 
+use escapement_base::limits::RETRY_AFTER_MAX;
 use proptest::prelude::*;
 
 use super::*;
-use crate::base::limits::RETRY_AFTER_MAX;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::Stage;
 use crate::messages::event::GiveUpCause;

@@ -1,9 +1,10 @@
 //! Hosts that are cloned, silent, blocked or slow, and hosts after a restore.
 
+use escapement_base::codec::Since;
+
 use super::agents::{each, named, on, one, succeeded};
 use super::*;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::Stage;
 use crate::executions::waits::Wait;
 use crate::hosts::instance::{Instance, InstanceReport, InstanceRequest, Standing};

@@ -9,10 +9,10 @@ mod work;
 use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_allocations::{CountingAllocator, held_bytes};
+use escapement_base::codec::Since;
 use proptest::prelude::*;
 
 use super::*;
-use crate::encoding::codec::Since;
 use crate::hosts::{AgentRequest, JoinToken};
 use crate::messages::record::Hash;
 

@@ -1,7 +1,8 @@
 //! Hooks: deduplication, rotation, snapshots and tenant deletion.
 
+use escapement_base::codec::Since;
+
 use super::{World, restored};
-use crate::encoding::codec::Since;
 use crate::messages::command::Request;
 use crate::messages::record::Hash;
 use crate::messages::response::{Accepted, Rejection};

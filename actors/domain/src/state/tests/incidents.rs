@@ -12,11 +12,12 @@ mod recoveries;
 
 use std::fmt::Write as _;
 
+use escapement_base::codec::{self, Since};
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::limits::{MESSAGE_GATHER_PERIOD, SIGNALS_PER_COMMAND_MAX};
+use escapement_base::timestamp::Stamp;
+
 use super::*;
-use crate::base::enum_names::EnumNames as _;
-use crate::base::limits::{MESSAGE_GATHER_PERIOD, SIGNALS_PER_COMMAND_MAX};
-use crate::base::timestamp::Stamp;
-use crate::encoding::codec::{self, Since};
 use crate::monitoring::incident::{
     Destination, Detail, Envelope, IncidentKind, IncidentRequest, Log, MessageEntry, MessageOutcome, Outbox,
     Phase, Policy, Selection, Signal, Subject, Tracker,

@@ -5,7 +5,7 @@ use super::*;
 use crate::executions::waits::Wait;
 
 fn with_jobs(definition: &Definition, count: usize) -> (World, TaskId) {
-    in_format(crate::encoding::codec::VERSION, || world_with(definition, count))
+    in_format(escapement_base::codec::VERSION, || world_with(definition, count))
 }
 
 fn take(world: &mut World, worker: &str, most: u32) -> Vec<(ExecutionId, u64)> {

@@ -5,8 +5,10 @@ mod waits;
 
 use std::collections::BTreeMap;
 
+use escapement_base::codec::{CodecError, Since};
+use escapement_schedule::trigger::{AfterCondition, IfPast};
+
 use super::*;
-use crate::encoding::codec::{CodecError, Since};
 use crate::executions::failure::Failure;
 use crate::executions::state::{CancelCause, Occurrence, Status};
 use crate::hosts::{Hosts, IfOffline};
@@ -19,7 +21,6 @@ use crate::monitoring::monitor::{self, MonitorRequest, Ping, PingOutcome};
 use crate::starts::{BackfillValues, StartRequest};
 use crate::tasks::definition::MisfirePolicy;
 use crate::tasks::state::PauseTerms;
-use crate::tasks::trigger::{AfterCondition, IfPast};
 
 const HOUR: i64 = 3_600_000;
 const DAY: i64 = 24 * HOUR;
@@ -417,8 +418,8 @@ fn a_ping_counts_for_the_latest_occurrence_or_an_imminent_one() {
     let trigger = Trigger::Cron {
         expression: "0 0 * * *".into(),
         timezone: "UTC".into(),
-        dst: crate::tasks::trigger::Dst::default(),
-        syntax: crate::tasks::trigger::Syntax::Crontab,
+        dst: escapement_schedule::trigger::Dst::default(),
+        syntax: escapement_schedule::trigger::Syntax::Crontab,
     };
     let action = Action::Queue { queue: monitor::QUEUE.into(), payload: None };
     let watched =

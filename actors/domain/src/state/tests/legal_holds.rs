@@ -1,7 +1,8 @@
 //! Legal holds: their scope, lifetime and tenant.
 
+use escapement_base::codec::Since;
+
 use super::*;
-use crate::encoding::codec::Since;
 use crate::tenants::legal_hold::{LegalHold, LegalHoldRequest};
 
 fn place(world: &mut World, tenant: &str, name: &str, task: Option<TaskId>) -> Result<Accepted, Rejection> {

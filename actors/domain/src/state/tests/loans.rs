@@ -1,8 +1,9 @@
 //! Offline schedules: lending occurrences to a host, its reports, and taking them back.
 
+use escapement_base::codec::Since;
+
 use super::agents::{named, on, succeeded};
 use super::*;
-use crate::encoding::codec::Since;
 use crate::hosts::loan::{LentDecision, LentOutcome, Loan, LoanChange, LoanObstacle, LoanRequest};
 use crate::hosts::{AgentEnd, AgentId, AgentRejection, AgentRequest, AttemptUpdate};
 use crate::messages::command::OccurrenceOverride;

@@ -1,8 +1,9 @@
 //! `retry.max_losses`, and the recorded length of node leases.
 
+use escapement_base::codec::Since;
+
 use super::leases::{end, lease, queued};
 use super::*;
-use crate::encoding::codec::Since;
 use crate::messages::event::RequeueCause;
 
 fn running(format: u8, definition: &Definition) -> (World, TaskId) {

@@ -1,11 +1,12 @@
 //! Memory accounts and their limits, and the compact deduplication window.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW};
+
 use super::agents::{on, one};
 use super::window::keyed;
 use super::*;
-use crate::base::limits::{COMMAND_WINDOW, IDEMPOTENCY_WINDOW};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::event::SkipReason;
 use crate::starts::{NewJob, StartRequest};
 use crate::tasks::parameters::Parameter;
@@ -195,7 +196,8 @@ fn the_key_of_a_lease_outlives_its_command_only_while_an_attempt_is_held() {
 #[test]
 fn a_one_off_task_runs_although_the_account_is_full() {
     let mut world = world_from(Capability::MemoryLimits.since());
-    let trigger = Trigger::Once { at: Timestamp(1_000_500), if_past: crate::tasks::trigger::IfPast::Run };
+    let trigger =
+        Trigger::Once { at: Timestamp(1_000_500), if_past: escapement_schedule::trigger::IfPast::Run };
     let task = world.create(2, &Definition { trigger, ..job() }, Some(1_000_500));
     fill(&mut world, "acme");
     world.now = 1_000_500;

@@ -81,10 +81,12 @@ mod workflows;
 use std::cell::Cell;
 use std::sync::Arc;
 
+use escapement_base::codec::{LAST_RELEASED, VERSION};
+use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::trigger::Trigger;
+
 use super::ClusterState;
-use crate::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::{LAST_RELEASED, VERSION};
 use crate::executions::failure::Failure;
 use crate::executions::state::{Execution, Status};
 use crate::executions::waits::Wait;
@@ -101,7 +103,6 @@ use crate::tasks::plan::{self, Delay, Timetable};
 use crate::tasks::scheduling_rules::{SchedulingRules, Timing};
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::Task;
-use crate::tasks::trigger::Trigger;
 
 /// A replica with its log so far: the only test code that touches the signature of `apply`.
 pub(super) struct World {
@@ -152,7 +153,7 @@ impl World {
 
     #[track_caller]
     pub(super) fn adopt(&mut self, version: u8) {
-        self.scheduler(Request::AdoptFormat { version, since: crate::encoding::codec::Since })
+        self.scheduler(Request::AdoptFormat { version, since: escapement_base::codec::Since })
             .expect("adopted");
         assert_eq!(self.replica.format(), version, "a format is never lowered: see `in_format`");
     }
@@ -381,7 +382,7 @@ pub(super) fn status_of_last(world: &World, task: TaskId) -> Option<Status> {
 
 /// The state after a snapshot round trip.
 pub(super) fn restored(replica: &ClusterState) -> ClusterState {
-    let is_newest = replica.format() == crate::encoding::codec::VERSION;
+    let is_newest = replica.format() == escapement_base::codec::VERSION;
     let bytes = if is_newest { snapshots::in_parts(replica, 64) } else { tenants::snapshot(replica) };
     let restored = ClusterState::restore(&mut bytes.as_slice()).expect("sound");
     for tenant in (0..).map(TenantId).take(replica.tenants().len()).map(Some).chain([None]) {

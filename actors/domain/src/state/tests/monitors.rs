@@ -1,14 +1,15 @@
 //! Monitors: every ping is accepted, none counts for a later period, and every outage is recorded on time.
 
+use escapement_base::codec::Since;
+use escapement_schedule::trigger::{Dst, Syntax};
+
 use super::*;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::command::OccurrenceOverride;
 use crate::monitoring::deadline::Deadline;
 use crate::monitoring::monitor::MonitorState::{self, Down, Late, New, Paused, Up};
 use crate::monitoring::monitor::{MonitorRequest, Ping, PingOutcome, QUEUE};
 use crate::tasks::state::PauseTerms;
-use crate::tasks::trigger::{Dst, Syntax};
 
 const JOB: TaskId = TaskId(1);
 const MINUTE: i64 = 60_000;

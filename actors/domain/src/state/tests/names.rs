@@ -1,10 +1,11 @@
 //! A task cannot get a name that another task of its tenant has.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::CREATES_PER_COMMAND_MAX;
+
 use super::chains::manual;
 use super::*;
-use crate::base::limits::CREATES_PER_COMMAND_MAX;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::command::{TaskChange, TaskChanges};
 
 fn named(id: u128, name: &str) -> NewTask {

@@ -1,7 +1,8 @@
 //! Notifications: that events are settled in order and once, and that all of it is part of the state.
 
+use escapement_base::codec::Since;
+
 use super::*;
-use crate::encoding::codec::Since;
 use crate::monitoring::notification::{Delivery, FailureStreak, NotificationRequest, Settlement};
 
 const SENT: Delivery = Delivery::Sent { messages: 1 };

@@ -1,9 +1,10 @@
 //! The task field `deadline`: when `TaskOverdue` is recorded, and when it is not.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::WATCHES_PER_TASK_MAX;
+use escapement_base::timestamp::Stamp;
+
 use super::*;
-use crate::base::limits::WATCHES_PER_TASK_MAX;
-use crate::base::timestamp::Stamp;
-use crate::encoding::codec::Since;
 use crate::executions::state::Occurrence;
 use crate::messages::command::{OccurrenceOverride, Reopening, SkippedRange, SkippedRangeCause};
 use crate::monitoring::deadline::Deadline;
@@ -221,8 +222,8 @@ fn a_time_of_day_is_planned_by_the_leader_in_the_zone_of_the_trigger() {
     let trigger = Trigger::Cron {
         expression: "* * * * * *".into(),
         timezone: "Asia/Tokyo".into(),
-        dst: crate::tasks::trigger::Dst::default(),
-        syntax: crate::tasks::trigger::Syntax::Crontab,
+        dst: escapement_schedule::trigger::Dst::default(),
+        syntax: escapement_schedule::trigger::Syntax::Crontab,
     };
     let deadline = Deadline::parse_time_of_day("10:00");
     let (mut world, _) = fired(1, &Definition { trigger, deadline, ..definition() });

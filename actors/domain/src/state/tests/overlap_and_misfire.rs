@@ -232,7 +232,8 @@ fn jitter_delays_within_its_bound_and_never_fires_early() {
     let mut world = World::new();
     let jittered = Definition { jitter: Span::seconds(10), ..definition() };
     let task = world.create(1, &jittered, Some(1_000_100));
-    let delay = i64::try_from(crate::schedule::jitter_of(task, Timestamp(1_000_100), Span::seconds(10)).0);
+    let delay =
+        i64::try_from(escapement_schedule::jitter_of(task, Timestamp(1_000_100), Span::seconds(10)).0);
     let delay = delay.ok().filter(|delay| (0..=10_000).contains(delay)).expect("within its bound");
     world.now = 1_000_100 + delay - 1;
     assert_eq!(world.fire_due(task, &jittered), (Vec::new(), 0));
@@ -256,7 +257,7 @@ fn check_jitter(every: Span, policy: MisfirePolicy) {
     let mut ran = 0;
     for _ in 0..20 {
         let next = world.task(task).next.expect("it recurs");
-        let delay = crate::schedule::jitter_of(task, next, jittered.jitter);
+        let delay = escapement_schedule::jitter_of(task, next, jittered.jitter);
         world.now = world.now.max(next.plus(delay).0);
         let (instants, passed_over) = world.fire_due(task, &jittered);
         assert_eq!(passed_over, 0, "under {policy:?} at {next}");
@@ -298,7 +299,7 @@ fn an_instant_late_within_the_maximum_jitter_runs_as_a_catch_up() {
         let jittered = jittered(Span::hours(24), policy, Span::hours(1));
         let day = Timestamp(86_400_000);
         let task = world.create(1, &jittered, Some(day.0));
-        let due = day.plus(crate::schedule::jitter_of(task, day, jittered.jitter));
+        let due = day.plus(escapement_schedule::jitter_of(task, day, jittered.jitter));
         let in_the_row = |world: &World, late: Span| plan::is_catch_up(world.task(task), day, due.plus(late));
         assert!(!in_the_row(&world, Span::seconds(10)) && in_the_row(&world, Span(10_001)), "{policy:?}");
         let over = day.plus(jittered.jitter).plus(Span::seconds(10));

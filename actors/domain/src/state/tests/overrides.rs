@@ -140,7 +140,10 @@ fn past_occurrences_and_moves_into_the_past_are_rejected() {
 fn a_task_whose_last_instant_was_moved_is_finished_when_that_has_run() {
     let mut world = World::new();
     let once = Definition {
-        trigger: Trigger::Once { at: Timestamp(1_001_000), if_past: crate::tasks::trigger::IfPast::Refuse },
+        trigger: Trigger::Once {
+            at: Timestamp(1_001_000),
+            if_past: escapement_schedule::trigger::IfPast::Refuse,
+        },
         ..definition()
     };
     let task = world.create(1, &once, Some(1_001_000));

@@ -1,10 +1,10 @@
 //! No attempt starts while the owner of its task is disabled.
 
+use escapement_base::codec::{self, Since};
 use proptest::prelude::*;
 
 use super::leases::{complete, lease, queued};
 use super::*;
-use crate::encoding::codec::{self, Since};
 use crate::executions::state::{CancelCause, Stage};
 use crate::tenants::security::{SecurityEvent, SecurityRequest};
 

@@ -1,10 +1,11 @@
 //! Which instants run after a pause.
 
+use escapement_schedule::jitter_of;
+use escapement_schedule::trigger::IfPast;
+
 use super::*;
 use crate::messages::command::OccurrenceOverride;
-use crate::schedule::jitter_of;
 use crate::tasks::definition::MisfirePolicy;
-use crate::tasks::trigger::IfPast;
 
 const MINUTE: i64 = 60_000;
 /// The first minute in which tasks here are due.

@@ -1,8 +1,9 @@
 //! Grants, fencing, leases that ran out, retries.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::{GRANTS_PER_COMMAND_MAX, LOSSES_PER_COMMAND_MAX};
+
 use super::*;
-use crate::base::limits::{GRANTS_PER_COMMAND_MAX, LOSSES_PER_COMMAND_MAX};
-use crate::encoding::codec::Since;
 use crate::executions::state::Stage;
 use crate::messages::event::{PlacementEvent, RequeueCause};
 use crate::placement::configuration::NodeSettings;
@@ -75,7 +76,7 @@ fn a_worker_that_changes_its_slots_keeps_its_attempts() {
     let running = |world: &World| world.open().iter().filter(|open| open.grant().is_some()).count();
     world.join(WORKER, 3);
     assert_eq!(running(&world), 1, "older formats ignore a second join");
-    world.adopt(crate::encoding::codec::VERSION);
+    world.adopt(escapement_base::codec::VERSION);
     for slots in [3, 3, 1] {
         world.join(WORKER, slots);
         assert_eq!((running(&world), world.replica.workers()[&WORKER].slots), (3, slots));

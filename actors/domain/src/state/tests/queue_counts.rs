@@ -1,12 +1,12 @@
 //! The depth, age, traffic and readiness of external queues.
 
+use escapement_base::codec::Since;
+use escapement_base::rate::Rate;
 use proptest::prelude::*;
 
 use super::leases::{complete, end, lease, queued, world_with};
 use super::starts::hold;
 use super::*;
-use crate::base::rate::Rate;
-use crate::encoding::codec::Since;
 use crate::placement::ConcurrencyLimit;
 use crate::placement::rules::queue_counts::QueueMetrics;
 use crate::starts::{NewJob, StartRequest};

@@ -1,7 +1,8 @@
 //! Tenant quotas: rejected requests, skipped occurrences and delayed executions.
 
+use escapement_base::codec::Since;
+
 use super::*;
-use crate::encoding::codec::Since;
 use crate::messages::event::SkipReason;
 use crate::placement::WaitsFor;
 use crate::tenants::quota::{Quota, QuotaRequest};

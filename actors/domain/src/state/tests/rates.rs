@@ -1,13 +1,13 @@
 //! Rates of limits, and limits per key.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::{CAPACITY_MAX, WINDOWS_PER_RENEWAL_MAX};
+use escapement_base::rate::Rate;
 use proptest::prelude::*;
 
 use super::agents::{named, on, succeeded};
 use super::leases::{lease, queued};
 use super::*;
-use crate::base::limits::{CAPACITY_MAX, WINDOWS_PER_RENEWAL_MAX};
-use crate::base::rate::Rate;
-use crate::encoding::codec::Since;
 use crate::placement::{ConcurrencyLimit, WaitsFor};
 use crate::tasks::claims::PerKey;
 use crate::tasks::parameters::Parameter;
@@ -164,7 +164,7 @@ fn after_a_clock_correction_a_rate_blocks_for_one_period() {
     world.scheduler(Request::CorrectClock { to, since: Since }).expect("corrected");
     let due = to.plus(Span::seconds(1));
     assert_eq!((started(&world), world.replica.queue().next_renewal()), (1, Some(due)));
-    let stamp = crate::base::timestamp::Stamp { corrections: 1, ..due.into() };
+    let stamp = escapement_base::timestamp::Stamp { corrections: 1, ..due.into() };
     world.apply(&Command { stamp, origin: Origin::Scheduler, request: Request::Continue });
     assert_eq!(waits(&world, second), None);
 }

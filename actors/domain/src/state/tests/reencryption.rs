@@ -1,7 +1,8 @@
 //! Re-encryption replaces a ciphertext and nothing else, and only the one that was read.
 
+use escapement_base::codec::Since;
+
 use super::*;
-use crate::encoding::codec::Since;
 use crate::monitoring::notification::NotificationRequest;
 use crate::monitoring::rules::notifications::StoredNotification;
 use crate::state::CLUSTER_TENANT;

@@ -97,8 +97,8 @@ fn a_tasks_stream_is_threaded_through_the_log() {
 fn a_snapshot_of_another_version_is_refused_by_name() {
     let mut bytes = Vec::new();
     World::with_worker(1).replica.freeze().write_to(&mut bytes).expect("written");
-    let oldest = crate::encoding::codec::OLDEST;
-    let newest = crate::encoding::codec::VERSION;
+    let oldest = escapement_base::codec::OLDEST;
+    let newest = escapement_base::codec::VERSION;
     bytes[8] = newest + 1;
     let refused = ClusterState::restore(&mut bytes.as_slice()).expect_err("not of this program").to_string();
     let message = format!(

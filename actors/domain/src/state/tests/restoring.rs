@@ -69,7 +69,8 @@ fn catch_up_is_left_to_the_scheduler() {
 #[test]
 fn a_single_instant_that_fell_due_finishes_its_task() {
     let mut world = World::new();
-    let trigger = Trigger::Once { at: Timestamp(1_001_000), if_past: crate::tasks::trigger::IfPast::Run };
+    let trigger =
+        Trigger::Once { at: Timestamp(1_001_000), if_past: escapement_schedule::trigger::IfPast::Run };
     let once = world.create(1, &Definition { trigger, ..definition() }, Some(1_001_000));
     world.now += 2_000;
     world.resume_from_backup(false);

@@ -1,10 +1,11 @@
 //! References to the run in defaults, titles and the parameters of calls.
 
+use escapement_base::codec::Since;
+use escapement_schedule::trigger::{Dst, Syntax};
+use escapement_schedule::{LocalClock, ZoneOffsets};
+
 use super::*;
-use crate::encoding::codec::Since;
-use crate::schedule::{LocalClock, ZoneOffsets};
 use crate::tasks::parameters::Parameter;
-use crate::tasks::trigger::{Dst, Syntax};
 use crate::workflows::{Call, Step, StepWork};
 
 /// 1970-01-31 at 20:00 in UTC, which is in February in Tokyo.

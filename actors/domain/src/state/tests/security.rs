@@ -1,8 +1,9 @@
 //! Secrets and API keys: versions, names, and that they are part of the state.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::{ACTIVITIES_PER_COMMAND_MAX, ENDED_SESSIONS_MAX};
+
 use super::*;
-use crate::base::limits::{ACTIVITIES_PER_COMMAND_MAX, ENDED_SESSIONS_MAX};
-use crate::encoding::codec::Since;
 use crate::messages::event::SkipReason;
 use crate::state::CLUSTER_TENANT;
 use crate::tenants::activity::{Activity, ActivityKind};

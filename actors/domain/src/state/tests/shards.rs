@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::{Incarnation, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
+use escapement_schedule::trigger::Trigger;
+
 use super::watermarks;
 use super::{WORKER, World, definition, new_task, restored, status_of_last};
-use crate::base::identifier::{Incarnation, NodeId, TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::{self, Since};
 use crate::executions::state::{Execution, Status};
 use crate::messages::command::{
     AttemptOutcome, AttemptResult, Command, Idempotency, Origin, Report, Request,
@@ -17,7 +19,6 @@ use crate::state::ClusterState;
 use crate::tasks::definition::Definition;
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::Phase;
-use crate::tasks::trigger::Trigger;
 use crate::tenants::deletion::TenantDeletion;
 use crate::tenants::security::SecurityRequest;
 use crate::tenants::shard::{
@@ -364,7 +365,7 @@ fn only_a_source_that_forgot_its_handover_is_fenced_and_only_a_later_location_is
 fn a_tenant_in_transit_does_not_miss_a_clock_correction() {
     let correct = |world: &mut World| {
         world.now = 500_000;
-        let to = crate::base::timestamp::Timestamp(world.now);
+        let to = escapement_base::timestamp::Timestamp(world.now);
         world.scheduler(Request::CorrectClock { to, since: Since }).unwrap();
     };
     for is_taken_back in [false, true] {

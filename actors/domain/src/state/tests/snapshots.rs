@@ -1,10 +1,10 @@
 //! Whatever the state holds is written in bounded parts, and can be read.
 
+use escapement_base::codec::{Since, VERSION};
 use proptest::prelude::*;
 
 use super::tenants::{calendar, send, snapshot};
 use super::*;
-use crate::encoding::codec::{Since, VERSION};
 use crate::messages::record::ChainHead;
 use crate::monitoring::alert::AlertRequest;
 use crate::monitoring::notification::NotificationRequest;

@@ -1,15 +1,16 @@
 //! Every way to start a task under every rule. A new source or rule does not compile until it is produced here.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
+use escapement_schedule::trigger::AfterCondition;
+
 use super::leases::{lease, queued};
 use super::starts::{calling, enforce, hold, plan_freeze, reopening, set_quota};
 use super::*;
-use crate::base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
-use crate::encoding::codec::Since;
 use crate::executions::state::Stage;
 use crate::starts::rules::decision::OPEN_MAX;
 use crate::starts::{BackfillValues, Effect, Rule, StartRequest, StartSource};
 use crate::tasks::state::PauseTerms;
-use crate::tasks::trigger::AfterCondition;
 use crate::tenants::memory::MemoryRequest;
 use crate::tenants::rules::memory_limits::OVERDRAWN_OPEN_MAX;
 use crate::tenants::security::SecurityRequest;

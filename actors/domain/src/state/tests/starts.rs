@@ -1,18 +1,19 @@
 //! Backlogs of events and calls, turns, keys, delays, holds and enforced calendars.
 
+use escapement_base::codec::Since;
+use escapement_schedule::CalendarState;
+use escapement_schedule::calendar::{Calendar, CalendarMode};
+
 use super::leases::{complete, lease, queued};
 use super::*;
-use crate::encoding::codec::Since;
 use crate::executions::state::{Occurrence, Stage};
 use crate::messages::command::Reopening;
 use crate::placement::ConcurrencyLimit;
-use crate::schedule::calendar::{Calendar, CalendarMode};
+use crate::starts::{NewJob, StartRejection, StartRequest, StartedJob};
 use crate::tasks::parameters::Parameter;
 use crate::tasks::state::PauseTerms;
 use crate::tenants::quota::{Quota, QuotaRequest};
 use crate::workflows::{Axis, Call, Step, StepWork};
-use crate::schedule::CalendarState;
-use crate::starts::{NewJob, StartRejection, StartRequest, StartedJob};
 
 const TASK: TaskId = TaskId(1);
 const SUCCEEDED: AttemptOutcome = AttemptOutcome::Succeeded(None);

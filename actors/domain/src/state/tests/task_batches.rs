@@ -1,11 +1,12 @@
 //! Atomic changes to several tasks in one command.
 
+use escapement_base::codec::Since;
+use escapement_schedule::trigger::AfterCondition::AllDone;
+
 use super::chains::{after, manual};
 use super::*;
-use crate::encoding::codec::Since;
 use crate::messages::command::{Idempotency, TaskChange, TaskChanges};
 use crate::tasks::state::Phase;
-use crate::tasks::trigger::AfterCondition::AllDone;
 use crate::tenants::quota::{Quota, QuotaRequest};
 
 fn world(most: Option<u32>) -> World {

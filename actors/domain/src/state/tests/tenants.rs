@@ -1,14 +1,15 @@
 //! Tenant deletion: nothing of the tenant remains, and other tenants are unaffected.
 
+use escapement_base::codec::Since;
+use escapement_base::limits::{CREATES_PER_COMMAND_MAX, TENANT_TASKS_PER_COMMAND_MAX};
+use escapement_schedule::calendar::{Calendar, CalendarMode};
+
 use super::*;
-use crate::base::limits::{CREATES_PER_COMMAND_MAX, TENANT_TASKS_PER_COMMAND_MAX};
-use crate::encoding::codec::Since;
 use crate::messages::command::Idempotency;
 use crate::messages::record::{self, ChainHead};
 use crate::monitoring::alert::AlertRequest;
 use crate::monitoring::notification::NotificationRequest;
 use crate::placement::ConcurrencyLimit;
-use crate::schedule::calendar::{Calendar, CalendarMode};
 use crate::tenants::deletion::{TenantDeletion, TenantEvent};
 use crate::tenants::legal_hold::{LegalHold, LegalHoldRequest};
 use crate::tenants::quota::{Quota, QuotaRequest};

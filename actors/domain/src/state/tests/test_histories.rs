@@ -1,8 +1,9 @@
 //! Which runs wait to be recorded, and the order of the parts of records.
 
+use escapement_base::codec::Since;
+
 use super::leases::{lease, queued};
 use super::*;
-use crate::encoding::codec::Since;
 use crate::executions::artifact::Artifact;
 use crate::executions::test_history::{PART_BYTES_MAX, RESULTS_PATH, TestHistoryHead, TestRecordPart};
 use crate::messages::record::Hash;

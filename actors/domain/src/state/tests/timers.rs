@@ -1,10 +1,11 @@
 //! Timers, and the deletion of finished tasks.
 
+use escapement_base::codec::Since;
+use escapement_schedule::trigger::IfPast;
+
 use super::*;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::tasks::state::PauseTerms;
-use crate::tasks::trigger::IfPast;
 use crate::timers::{DueTime, NewTimer, OPEN_PER_TASK_MAX, TimerRejection, TimerRequest};
 
 const TASK: TaskId = TaskId(1);

@@ -1,13 +1,14 @@
 //! A run gets the values of the schedule or the event that starts it.
 
+use escapement_base::codec::Since;
+
 use super::events::event;
 use super::*;
-use crate::encoding::codec::Since;
 use crate::messages::command::OccurrenceOverride;
 use crate::starts::{BackfillValues, StartRequest};
 use crate::tasks::parameters::Parameter;
 use crate::tasks::state::Phase;
-use crate::tasks::trigger::TriggerOptions;
+use crate::tasks::trigger_options::TriggerOptions;
 use crate::tasks::trigger_values::with_schedules;
 
 const TASK: TaskId = TaskId(1);

@@ -1,8 +1,9 @@
 //! Reports of queues whose work waits with no worker.
 
+use escapement_base::codec::Since;
+
 use super::leases::{complete, lease, queued, world_with};
 use super::*;
-use crate::encoding::codec::Since;
 use crate::monitoring::monitor::QUEUE as PING_QUEUE;
 use crate::placement::ConcurrencyLimit;
 

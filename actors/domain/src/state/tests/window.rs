@@ -1,10 +1,11 @@
 //! Commands have ids: repeated, they return their first outcome; too old, they are refused.
 
+use escapement_base::limits::{COMMAND_WINDOW, CREATES_PER_COMMAND_MAX, WINDOW_TICK};
+use escapement_schedule::calendar::{Calendar, CalendarMode};
+
 use super::*;
-use crate::base::limits::{COMMAND_WINDOW, CREATES_PER_COMMAND_MAX, WINDOW_TICK};
 use crate::messages::command::Idempotency;
 use crate::placement::ConcurrencyLimit;
-use crate::schedule::calendar::{Calendar, CalendarMode};
 
 pub(super) fn keyed(mut command: Command, id: u128, key: &str, digest: u8) -> Command {
     if let Origin::Client(client) = &mut command.origin {

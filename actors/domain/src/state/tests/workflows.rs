@@ -12,8 +12,9 @@ mod workspaces;
 
 use std::collections::BTreeMap;
 
+use escapement_base::codec::Since;
+
 use super::*;
-use crate::encoding::codec::Since;
 use crate::messages::command::Reopening;
 use crate::messages::record::Hash;
 use crate::placement::{ConcurrencyLimit, WaitsFor};
@@ -413,7 +414,7 @@ fn a_given_value_precedes_the_cause_and_the_default() {
 #[test]
 fn a_user_who_caused_a_run_through_an_event_or_a_chain_may_not_approve_it() {
     let on_push = Trigger::Event { name: "push".into(), filter: BTreeMap::new() };
-    let condition = crate::tasks::trigger::AfterCondition::AllSucceeded;
+    let condition = escapement_schedule::trigger::AfterCondition::AllSucceeded;
     for is_chain in [false, true] {
         let mut world = World::with_worker(1);
         let mut trigger = on_push.clone();
@@ -527,7 +528,7 @@ fn items_share_a_large_value_and_their_attempts_get_all_of_it() {
 
 #[test]
 fn a_run_that_waited_for_a_worker_does_not_make_the_next_one_overdue() {
-    for (format, warnings) in [(crate::encoding::codec::VERSION, 0), (24, 1)] {
+    for (format, warnings) in [(escapement_base::codec::VERSION, 0), (24, 1)] {
         let deadline = Some(crate::monitoring::deadline::Deadline::After(Span::hours(1)));
         let mut world = in_format(format, World::new);
         world.create(1, &Definition { deadline, ..workflow(vec![step("dump", &[])]) }, None);

@@ -1,17 +1,17 @@
 //! Compares a forecast with a per-task count, and tests its budget.
 
+use escapement_base::identifier::TenantId;
+use escapement_base::sparse_box::SparseBox;
+use escapement_schedule::calendar::CalendarMode;
+use escapement_schedule::trigger::{Dst, IfPast, Syntax, Trigger};
 use proptest::prelude::*;
 
 use super::*;
-use crate::base::identifier::TenantId;
-use crate::base::sparse_box::SparseBox;
-use crate::schedule::calendar::CalendarMode;
 use crate::tasks::action::{Action, Operation};
 use crate::tasks::definition::Definition;
 use crate::tasks::scheduling_rules::SchedulingRules;
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::{Override, Stream};
-use crate::tasks::trigger::{Dst, IfPast, Syntax, Trigger};
 
 /// 2026-03-28T12:34:56.789Z: in the night after it clocks change in Europe.
 const NOW: Timestamp = Timestamp(1_774_701_296_789);

@@ -9,10 +9,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::CHANGES_PER_COMMAND_MAX;
+
 use super::names::NameCheck;
-use crate::base::identifier::TaskId;
-use crate::base::limits::CHANGES_PER_COMMAND_MAX;
-use crate::encoding::codec::Since;
 use crate::messages::command::{Changed, TaskChange, TaskChanges};
 use crate::messages::event::{Event, PauseCause};
 use crate::messages::response::{Accepted, Rejection};

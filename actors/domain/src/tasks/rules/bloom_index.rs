@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 
-use crate::base::enum_names::EnumNames as _;
-use crate::base::identifier::TaskId;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::TaskId;
+
 use crate::state::slots::Slots;
 use crate::tasks::definition::WorkKind;
 use crate::tasks::state::{Phase, Task};

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::footprint;
+use escapement_base::identifier::{CommandId, TaskId, TenantId};
+use escapement_base::limits::{BULK_TASKS_MAX, CREATES_PER_COMMAND_MAX, TASKS_MAX};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::names::NameCheck;
-use crate::base::identifier::{CommandId, TaskId, TenantId};
-use crate::base::limits::{BULK_TASKS_MAX, CREATES_PER_COMMAND_MAX, TASKS_MAX};
-use crate::base::timestamp::Timestamp;
 use crate::messages::command::NewTask;
 use crate::messages::event::Event;
 use crate::messages::record::Record;
@@ -18,7 +19,6 @@ use crate::state::accounts::TASK_BYTES;
 use crate::state::apply::ApplyContext;
 use crate::state::assertions::Asserted as _;
 use crate::state::evolve::not_handled;
-use crate::state::footprint::footprint;
 use crate::tasks::scheduling_rules::SchedulingRules;
 
 /// The parts of one bulk.

@@ -3,23 +3,24 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::footprint;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::{CALENDARS_MAX, CALENDARS_PER_TASK_MAX};
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::CalendarState;
+use escapement_schedule::calendar::Calendar;
 use serde::{Deserialize, Serialize};
 
 use super::reference_counts::UsageCounts;
-use crate::base::identifier::TenantId;
-use crate::base::limits::{CALENDARS_MAX, CALENDARS_PER_TASK_MAX};
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
 use crate::messages::event::Event;
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};
-use crate::schedule::calendar::Calendar;
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
-use crate::state::footprint::{Counted, account, footprint};
+use crate::state::footprint::{Counted, account};
 use crate::tasks::state::Task;
 use crate::tenants::rules::shards::Transfer;
-use crate::schedule::CalendarState;
 
 /// A calendar with its version and modification time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

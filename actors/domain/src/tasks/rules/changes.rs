@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::base::identifier::{TaskId, TenantId};
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::command::NewTask;
 use crate::messages::event::{Event, PauseCause};
 use crate::messages::record::Record;

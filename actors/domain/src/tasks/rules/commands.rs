@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use super::names::NameCheck;
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::limits::{
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::{
     CREATES_PER_COMMAND_MAX, FIRES_PER_COMMAND_MAX, REPLANS_PER_COMMAND_MAX, TASKS_MAX,
 };
-use crate::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
+
+use super::names::NameCheck;
 use crate::encoding::capability::Capability;
 use crate::executions::decide as execution_rules;
 use crate::executions::state::CancelCause;

@@ -1,7 +1,8 @@
 //! Deletes finished tasks with `delete_after`.
 
-use crate::base::limits::CHANGES_PER_COMMAND_MAX;
-use crate::base::timestamp::Timestamp;
+use escapement_base::limits::CHANGES_PER_COMMAND_MAX;
+use escapement_base::timestamp::Timestamp;
+
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::ClusterState;

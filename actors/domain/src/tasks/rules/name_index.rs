@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
+
 use crate::messages::record::Hash;
 use crate::state::slots::Slots;
 use crate::tasks::state::Task;

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::planted::Bug;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::planted::Bug;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::response::Rejection;
 use crate::state::ClusterState;
 use crate::tasks::sealed::Sealed;

@@ -1,8 +1,9 @@
 //! Pausing tasks: manually, until a given time, or after repeated failures.
 
-use crate::base::identifier::TaskId;
-use crate::base::limits::PAUSES_PER_COMMAND_MAX;
-use crate::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::PAUSES_PER_COMMAND_MAX;
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
 use crate::messages::event::{Event, PauseCause};
 use crate::messages::response::{Accepted, Rejection};

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
+
 use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Counted, account};
 

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::base::timestamp::Timestamp;
-use crate::schedule::{Recurrence, Schedule};
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::{Recurrence, Schedule};
+
 use crate::state::slots::{CHUNK, Chunk};
 use crate::tasks::state::Task;
 

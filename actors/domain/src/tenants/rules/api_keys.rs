@@ -10,20 +10,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::{API_KEYS_MAX, REPLACED_SECRETS_MAX};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::security::{Security, StoredApiKey};
-use crate::base::identifier::TenantId;
-use crate::base::limits::{API_KEYS_MAX, REPLACED_SECRETS_MAX};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::apply::{ApplyContext, check_limit};
-use crate::state::footprint::footprint;
 use crate::tenants::security::{API_KEY_SUBJECT, ApiKey, SecurityEvent, Suspension};
 
 /// The latest rotation of an API key.

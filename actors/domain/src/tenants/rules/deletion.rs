@@ -11,11 +11,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::limits::TENANT_TASKS_PER_COMMAND_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::limits::TENANT_TASKS_PER_COMMAND_MAX;
-use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};

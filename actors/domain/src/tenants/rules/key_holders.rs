@@ -8,10 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::identifier::TenantId;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use super::security::{Security, StoredApiKey};
-use crate::base::identifier::TenantId;
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
 use crate::messages::record::RecordHeader;
 use crate::tenants::security::{API_KEY_SUBJECT, ApiKey};
 

@@ -4,19 +4,20 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::LEGAL_HOLDS_MAX;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::security::of;
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::limits::LEGAL_HOLDS_MAX;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
-use crate::state::footprint::{Counted, account, footprint};
+use crate::state::footprint::{Counted, account};
 use crate::tenants::legal_hold::{LegalHold, LegalHoldEvent, LegalHoldRequest};
 use crate::tenants::rules::shards::Transfer;
 

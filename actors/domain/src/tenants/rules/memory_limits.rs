@@ -8,13 +8,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::{NodeId, TaskId, TenantId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{NodeId, TaskId, TenantId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::{self, Since};
 use crate::messages::command::{Request, TaskChange};
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};

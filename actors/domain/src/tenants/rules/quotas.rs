@@ -8,10 +8,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::limits::{OPEN_STEPS_BYTES_MAX, OPEN_VALUES_BYTES_MAX, SMALL_VALUE_BYTES_MAX};
-use crate::base::planted::Bug;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::limits::{OPEN_STEPS_BYTES_MAX, OPEN_VALUES_BYTES_MAX, SMALL_VALUE_BYTES_MAX};
+use escapement_base::planted::Bug;
+
 use crate::executions::state::Execution;
 use crate::messages::event::{Event, PlacementEvent};
 use crate::messages::response::{Accepted, Rejection};

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::TenantId;
-use crate::base::limits::REENCRYPTIONS_PER_COMMAND_MAX;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::REENCRYPTIONS_PER_COMMAND_MAX;
+
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::ClusterState;

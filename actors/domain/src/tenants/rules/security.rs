@@ -3,24 +3,25 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::{
+    ACTIVITIES_PER_COMMAND_MAX, API_KEY_USE_RECORD_INTERVAL, API_KEYS_MAX, DISABLED_USERS_MAX,
+    REVOKED_TOKEN_GRACE, REVOKED_TOKENS_MAX, SECRETS_MAX,
+};
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::api_keys::KeyRotation;
 use super::key_holders::KeyHolders;
-use crate::base::identifier::TenantId;
-use crate::base::limits::{
-    ACTIVITIES_PER_COMMAND_MAX, API_KEY_USE_RECORD_INTERVAL, API_KEYS_MAX, DISABLED_USERS_MAX,
-    REVOKED_TOKEN_GRACE, REVOKED_TOKENS_MAX, SECRETS_MAX,
-};
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::ClusterState;
 use crate::state::apply::{ApplyContext, check_limit};
-use crate::state::footprint::{Counted, account, footprint};
+use crate::state::footprint::{Counted, account};
 use crate::tasks::sealed::Sealed;
 use crate::tenants::activity::Activity;
 use crate::tenants::grant::{GRANTS_MAX, StoredGrant};

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::SIGNED_OUT_USERS_MAX;
+use escapement_base::timestamp::Timestamp;
+
 use super::security::{Security, of};
 use super::shards::Transfer;
-use crate::base::identifier::TenantId;
-use crate::base::limits::SIGNED_OUT_USERS_MAX;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};
 use crate::state::apply::{ApplyContext, check_limit};

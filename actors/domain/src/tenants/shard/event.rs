@@ -6,11 +6,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::{Manifest, RelayedEnd};
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::encoding::codec::Since;
 use crate::messages::record::{ChainHead, Hash};
 use crate::tasks::sealed::Sealed;
 

@@ -22,8 +22,8 @@ pub use self::request::{CopiedRecord, Manifest, RelayedEnd, ShardRejection, Shar
 pub use self::residency::{
     Arrival, ArrivalStatus, DepartedAttempt, Departure, Location, MoveFailure, Place, Residency,
 };
-use crate::base::identifier::TenantId;
-use crate::base::timestamp::Timestamp;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 
 /// The size of one part of a tenant's state, and of one batch of records unless a single record is larger.
 pub const PART_BYTES: usize = 384 * 1024;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{PART_BYTES, RECORDS_PER_COMMAND_MAX};
-use crate::base::identifier::ExecutionId;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::messages::command::{AttemptResult, Due};
 use crate::messages::record::{ChainHead, Hash, Record, RecordHeader};
 use crate::state::corrections::Corrections;

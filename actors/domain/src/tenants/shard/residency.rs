@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::{Manifest, RelayedEnd};
-use crate::base::identifier::{ExecutionId, TenantId};
 use crate::messages::record::{ChainHead, Hash};
 
 /// The last move of a tenant in which this cluster took part.
@@ -19,10 +19,10 @@ pub struct Residency {
     /// Why it was aborted or refused.
     pub failure: Option<MoveFailure>,
     /// Why the source cannot send artifacts that an open run needs.
-    #[serde(with = "crate::encoding::codec::Since::<23>")]
+    #[serde(with = "escapement_base::codec::Since::<23>")]
     pub stall: Option<Arc<str>>,
     /// Whether it continues without such artifacts.
-    #[serde(with = "crate::encoding::codec::Since::<23>")]
+    #[serde(with = "escapement_base::codec::Since::<23>")]
     pub is_forced: bool,
 }
 

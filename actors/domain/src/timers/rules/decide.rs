@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::limits::FIRES_PER_COMMAND_MAX;
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Stamp, Timestamp};
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::FIRES_PER_COMMAND_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Stamp, Timestamp};
+
 use crate::messages::event::{Event, SkipReason};
 use crate::messages::record::Record;
 use crate::messages::response::{Accepted, Rejection};

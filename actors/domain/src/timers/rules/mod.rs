@@ -7,9 +7,10 @@ mod decide;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use crate::executions::state::{Execution, Occurrence};
 use crate::messages::record::Record;
 use crate::starts::StartSource;

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
+
 use super::moves::ended_without_worker;
 use super::run::WorkflowRun;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::{Execution, Occurrence};
 use crate::hosts::{AgentEvent, IfOffline};

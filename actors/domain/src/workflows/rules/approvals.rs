@@ -1,11 +1,12 @@
 //! Grants and rejects approvals.
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TenantId;
+use escapement_base::json::{Json, quoted};
+use escapement_base::limits::{APPROVAL_COMMENT_BYTES_MAX, APPROVAL_VALUES_BYTES_MAX};
+
 use super::moves::ended_without_worker;
-use crate::base::identifier::TenantId;
-use crate::base::json::{Json, quoted};
-use crate::base::limits::{APPROVAL_COMMENT_BYTES_MAX, APPROVAL_VALUES_BYTES_MAX};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::{Execution, Occurrence, Status};
 use crate::messages::event::{Event, GiveUpCause};

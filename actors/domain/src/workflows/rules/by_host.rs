@@ -5,18 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::footprint::{Footprint, tree};
+use escapement_base::planted::Bug;
 use serde::{Deserialize, Serialize};
 
 use super::moves::position;
 use super::rollout::Rollout;
 use super::run::{Move, StepState, WorkflowRun};
-use crate::base::planted::Bug;
-use crate::encoding::codec::Since;
 use crate::executions::state::Status;
 use crate::messages::event::SkipReason;
 use crate::state::accounts::VALUE_BYTES;
 use crate::state::assertions::Asserted as _;
-use crate::state::footprint::{Footprint, footprint, tree};
 use crate::workflows::{KeptRollout, Plan};
 
 /// The hosts of one round, by their items.

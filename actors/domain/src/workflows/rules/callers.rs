@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::limits::CALL_DEPTH_MAX;
-use crate::base::planted::Bug;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::CALL_DEPTH_MAX;
+use escapement_base::planted::Bug;
+
 use crate::executions::inputs::Caller;
 use crate::executions::state::Execution;
 use crate::executions::state::Occurrence;

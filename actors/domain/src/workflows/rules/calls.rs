@@ -4,18 +4,18 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::json::Json;
+use escapement_base::limits::{CALL_DEPTH_MAX, PARAMETER_VALUES_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
+use escapement_base::planted::Bug;
+use escapement_base::template::{self, SubstitutionError};
+use escapement_base::{braces, footprint};
 use serde::{Deserialize, Serialize};
 
 use super::moves::ended_without_worker;
 use super::run::WorkflowRun;
-use crate::base::braces;
-use crate::base::identifier::ExecutionId;
-use crate::base::json::Json;
-use crate::base::limits::{CALL_DEPTH_MAX, PARAMETER_VALUES_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
-use crate::base::planted::Bug;
-use crate::base::template::{self, SubstitutionError};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::decide as execution_rules;
 use crate::executions::error_line::LineDigest;
 use crate::executions::failure::FailureClass;
@@ -29,7 +29,6 @@ use crate::state::apply::ApplyContext;
 use crate::state::assertions::Asserted as _;
 use crate::state::budget::JSON_BYTE_COST;
 use crate::state::evolve::result_in;
-use crate::state::footprint::footprint;
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::Task;
 use crate::workflows::Call;

@@ -3,19 +3,20 @@
 //! Invariant: a step passes an approval only if that was granted, or if the approval's own expression is false and a join
 //! lies on every path between the two.
 
+use escapement_base::codec::Since;
+use escapement_base::json::{Alteration, Json};
+use escapement_base::planted::Bug;
+use escapement_expression::Expression;
+use escapement_schedule::trigger::AfterCondition;
+
 use super::moves::position;
 use super::run::WorkflowRun;
-use crate::base::json::{Alteration, Json};
-use crate::base::planted::Bug;
 use crate::dependencies::rules::chains::condition::{Unmet, verdict};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::Status;
-use crate::expression::Expression;
 use crate::messages::event::SkipReason;
 use crate::state::ClusterState;
 use crate::tasks::listening::has_values;
-use crate::tasks::trigger::AfterCondition;
 use crate::workflows::{PlannedStep, When};
 
 /// Checks that a step's `if` does not depend on a value that was masked or cut.

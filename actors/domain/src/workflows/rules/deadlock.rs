@@ -8,15 +8,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::day::Day;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::limits::STEPS_PER_COMMAND_MAX;
+use escapement_base::planted::Bug;
+
 use super::ended_without_worker;
-use crate::base::day::Day;
-use crate::base::identifier::TaskId;
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::limits::STEPS_PER_COMMAND_MAX;
-use crate::base::planted::Bug;
 use crate::dependencies::by_date::AwaitedDate;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::{Execution, Stage};
 use crate::messages::event::ReleaseCause;

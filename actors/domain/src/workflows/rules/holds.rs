@@ -4,11 +4,12 @@
 //!
 //! Invariant: `finally` steps, failure handlers and the steps of a stopped run never wait for a hold.
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::planted::Bug;
+
 use super::Workflows;
 use super::run::{Move, WorkflowRun};
-use crate::base::identifier::ExecutionId;
-use crate::base::planted::Bug;
-use crate::encoding::codec::Since;
 use crate::executions::state::Execution;
 use crate::messages::event::Event;
 use crate::starts::Hold;

@@ -7,9 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
+use escapement_base::planted::Bug;
+
 use super::run::HostItem;
-use crate::base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
-use crate::base::planted::Bug;
 use crate::encoding::capability::Capability;
 use crate::executions::state::{Execution, Occurrence, Stage};
 use crate::messages::event::{Event, ReleaseCause};

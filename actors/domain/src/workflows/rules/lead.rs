@@ -5,7 +5,8 @@
 //!
 //! Invariant: whatever an execution waits for is held by a leading run or by an attempt, so the wait for capacity closes no cycle.
 
-use crate::base::identifier::{ExecutionId, TenantId};
+use escapement_base::identifier::{ExecutionId, TenantId};
+
 use crate::executions::state::Execution;
 use crate::state::ClusterState;
 use crate::tasks::definition::Overlap;

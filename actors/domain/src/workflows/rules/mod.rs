@@ -39,9 +39,12 @@ use run::Move;
 pub use run::WorkflowRun;
 pub use values::AttemptValues;
 
-use crate::base::identifier::{ExecutionId, TenantId};
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::footprint::Footprint;
+use escapement_base::identifier::{ExecutionId, TenantId};
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::{CancelCause, Execution, Holder, Occurrence, Status};
 use crate::messages::event::{Event, GiveUpCause, SkipReason};
@@ -50,7 +53,7 @@ use crate::state::ClusterState;
 use crate::state::accounts::Body;
 use crate::state::assertions::Asserted as _;
 use crate::state::evolve::result_in;
-use crate::state::footprint::{Counted, Footprint, Tally, account, footprint};
+use crate::state::footprint::{Counted, Tally, account};
 use crate::tasks::sealed::Sealed;
 use crate::tenants::rules::shards::Transfer;
 use crate::workflows::{Plan, SkipCause, WorkflowEvent};

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::json::Json;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use super::absent_hosts::failed_for_absence;
 use super::reach::Reach;
 use super::run::{Move, WorkflowRun};
-use crate::base::identifier::ExecutionId;
-use crate::base::json::Json;
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
 use crate::executions::decide as execution_rules;
 use crate::executions::failure::FailureClass;
 use crate::executions::inputs::{ExecutionInputs, StartOptions};
@@ -405,15 +406,15 @@ impl Decider<'_, '_> {
     fn scheduled(&self, step: usize, item: Option<u32>, held: bool) -> Event {
         let (execution, occurrence) = self.identify(step, item);
         let mut binding = self.binding(step, item);
-        let callee =
-            self.run.plan.steps[step].step.call().map(|call| {
-                let resumed =
-                    self.context.resumable_call(self.whole, step, item).map(|resumed| resumed.execution);
-                let called = Occurrence::Called { step: execution, since: Since };
-                Box::new(resumed.unwrap_or_else(|| {
-                    called.execution_id(call.task, self.context.time_of_call(self.whole))
-                }))
-            });
+        let callee = self.run.plan.steps[step].step.call().map(|call| {
+            let resumed =
+                self.context.resumable_call(self.whole, step, item).map(|resumed| resumed.execution);
+            let called = Occurrence::Called { step: execution, since: Since };
+            Box::new(
+                resumed
+                    .unwrap_or_else(|| called.execution_id(call.task, self.context.time_of_call(self.whole))),
+            )
+        });
         // A call never waits in the queue. One whose matrix is invalid is held too, and calls nothing.
         let callee = callee.filter(|_| !held);
         let held = held || callee.is_some();

@@ -4,13 +4,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::json::Json;
-use crate::base::limits::COMPARED_BYTES_MAX;
+use escapement_base::json::Json;
+use escapement_base::limits::COMPARED_BYTES_MAX;
+use escapement_expression::Expression;
+
 use crate::encoding::capability::Capability;
 use crate::executions::decide as execution_rules;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::Execution;
-use crate::expression::Expression;
 use crate::messages::event::{AttemptEnded, Event, GiveUpCause};
 use crate::state::apply::ApplyContext;
 use crate::state::budget::JSON_BYTE_COST;

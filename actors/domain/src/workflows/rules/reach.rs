@@ -1,9 +1,9 @@
 //! Whether a round of a run has done any work, so that one which `if_offline: skip` has left undone is no success.
 
+use escapement_base::planted::Bug;
 use serde::{Deserialize, Serialize};
 
 use super::run::WorkflowRun;
-use crate::base::planted::Bug;
 use crate::messages::event::SkipReason;
 use crate::state::assertions::Asserted as _;
 

@@ -8,9 +8,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::{Execution, Occurrence};

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::planted::Bug;
+
 use super::moves::planning_cost;
 use super::run::StepState;
 use super::skips::refused;
-use crate::base::identifier::ExecutionId;
-use crate::base::planted::Bug;
 use crate::dependencies::rules::chains::ended_without_worker;
-use crate::encoding::codec::Since;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::Status;
 use crate::messages::command::Reopening;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::footprint;
+use escapement_base::planted::Bug;
 use serde::{Deserialize, Serialize};
 
-use crate::base::planted::Bug;
 use crate::hosts::Hosts;
-use crate::state::footprint::footprint;
 
 /// What the name of a host counts for. There can be thousands, too many to measure at each step of a run.
 const KEPT_HOST_BYTES: usize = 64;

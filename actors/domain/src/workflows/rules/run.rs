@@ -3,17 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::limits::{CALLS_PARALLEL, MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
+use escapement_base::planted::Bug;
+use escapement_base::template::first_line;
 use serde::{Deserialize, Serialize};
 
 use super::by_host::{HostProgress, HostStep};
 use super::calls::{CallMove, error_in, error_line_in};
 use super::reach::Reach;
 use super::rollout::Rollout;
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::limits::{CALLS_PARALLEL, MATRIX_PARALLEL_MAX, STEP_RESULTS_BYTES_MAX};
-use crate::base::planted::Bug;
-use crate::base::template::first_line;
-use crate::encoding::codec::Since;
 use crate::executions::error_line::LineDigest;
 use crate::executions::state::{CancelCause, Execution, Occurrence, Status};
 use crate::messages::command::Reopening;
@@ -21,7 +22,7 @@ use crate::messages::event::{Event, SkipReason};
 use crate::messages::record::Hash;
 use crate::state::accounts::{RUN_BYTES, VALUE_BYTES};
 use crate::state::assertions::Asserted as _;
-use crate::state::footprint::{Counted, footprint};
+use crate::state::footprint::Counted;
 use crate::tasks::sealed::Sealed;
 use crate::workflows::split::SplitState;
 use crate::workflows::{KeptRollout, KeptStep, Matrix, Plan, PlannedStep, RetryFrom, SkipCause, item_label};

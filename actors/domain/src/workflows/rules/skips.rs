@@ -4,13 +4,14 @@
 
 use std::collections::BTreeSet;
 
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_expression::Expression;
+
 use super::Workflows;
 use super::run::WorkflowRun;
-use crate::base::identifier::{ExecutionId, TaskId};
-use crate::encoding::codec::{self, Since};
 use crate::executions::decide as execution_rules;
 use crate::executions::state::{CancelCause, Occurrence, Status};
-use crate::expression::Expression;
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};
 use crate::starts::REASON_BYTES_MAX;

@@ -3,8 +3,9 @@
 //! Invariant: the shards of a combination that count as succeeded have the same receipt, in all their attempts and in all
 //! rounds of their run.
 
+use escapement_base::planted::Bug;
+
 use super::run::{StepState, WorkflowRun};
-use crate::base::planted::Bug;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::{Execution, Occurrence};
 use crate::messages::event::{AttemptEnded, Event, GiveUpCause};

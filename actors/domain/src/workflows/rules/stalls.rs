@@ -7,11 +7,12 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::ExecutionId;
-use crate::base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Occurrence, Stage};
 use crate::hosts::agent_id;
 use crate::messages::event::{Event, GiveUpCause, RequeueCause};

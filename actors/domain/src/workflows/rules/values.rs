@@ -3,16 +3,17 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::run::{StepState, WorkflowRun};
-use crate::base::collecting::CollectTree as _;
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::json::{Alteration, Json, quoted};
-use crate::base::limits::{
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::json::{Alteration, Json, quoted};
+use escapement_base::limits::{
     COMPARED_BYTES_MAX, READ_RESULTS_BYTES_MAX, RESULT_BYTES_MAX, STEP_RESULTS_BYTES_MAX,
 };
+use escapement_expression::Expression;
+
+use super::run::{StepState, WorkflowRun};
 use crate::encoding::capability::Capability;
 use crate::executions::state::{Execution, Occurrence, Status};
-use crate::expression::Expression;
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
 use crate::state::budget::JSON_BYTE_COST;

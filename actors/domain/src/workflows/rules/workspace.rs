@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
+use escapement_base::json::Json;
+use escapement_base::planted::Bug;
+
 use super::run::WorkflowRun;
-use crate::base::json::Json;
-use crate::base::planted::Bug;
 use crate::executions::state::{Execution, Status};
 use crate::state::ClusterState;
 use crate::tasks::scheduling_rules::SchedulingRules;

@@ -1,6 +1,6 @@
 //! The outcome of each history of a Pod.
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use crate::kubernetes::gate::{self, ADMITTED_ANNOTATION, GATE};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use escapement_actors::ports::Clock as _;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_node::clock::SystemClock;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use actix_web::HttpResponse;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TaskId;
 use escapement_domain::monitoring::ledger::Entry;
 use escapement_responses::ledger::LedgerItem;
 use escapement_responses::open_problems::{AffectedTask, OpenProblem, OpenProblemPage, ProblemRemedy};

@@ -1,7 +1,7 @@
 //! Atomic changes to several tasks.
 
 use actix_web::HttpResponse;
-use escapement_domain::base::limits::BULK_TASKS_MAX;
+use escapement_base::limits::BULK_TASKS_MAX;
 use escapement_domain::messages::response::Rejection;
 use escapement_responses::tasks::apply::TaskChangesResult;
 use escapement_service::tasks::apply::TaskChanges;

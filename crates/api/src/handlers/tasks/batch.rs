@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use escapement_domain::base::limits::BULK_TASKS_MAX;
+use escapement_base::limits::BULK_TASKS_MAX;
 use escapement_formats::json::ValidationError;
 use escapement_formats::text::strip_bom;
 use serde::Deserializer as _;

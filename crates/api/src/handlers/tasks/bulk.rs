@@ -1,7 +1,7 @@
 //! Bulk task creation.
 
 use actix_web::HttpResponse;
-use escapement_domain::base::limits::BULK_TASKS_MAX;
+use escapement_base::limits::BULK_TASKS_MAX;
 use escapement_formats::json::{Node, ValidationError, ValidationErrors};
 use escapement_responses::tasks::bulk::{BulkItemResult, BulkResult};
 use escapement_service::ServiceError;

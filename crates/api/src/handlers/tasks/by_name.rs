@@ -1,7 +1,7 @@
 //! Handlers that address tasks by name.
 
 use actix_web::HttpResponse;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_formats::json::{self, Node, Shape};
 use escapement_responses::executions::Execution;
 use escapement_responses::tasks::task::{Task, TaskPlan};

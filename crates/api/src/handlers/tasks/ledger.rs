@@ -3,9 +3,9 @@
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{CONTENT_DISPOSITION, HeaderMap};
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::{Day, Entry, REASON_BYTES_MAX, Standing, Verdict};
 use escapement_formats::json::{Field, TIMESTAMP_FORMAT, read, request_body, unknown_name_error};
 use escapement_responses::audit::event::Checkpoint;

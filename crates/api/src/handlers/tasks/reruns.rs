@@ -1,7 +1,7 @@
 //! The handler for the rerun of a date.
 
 use actix_web::HttpResponse;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::dependencies::by_date::RERUN_TASKS_MAX;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_formats::json::{Field, ValidationErrors, read, request_body};

@@ -1,7 +1,7 @@
 //! Handlers for timers. Each operation has two routes: by the id of the task, and by its name.
 
 use actix_web::HttpResponse;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::timers::TimerId;
 use escapement_responses::List;
 use escapement_responses::timers::{Timer, TimersSet};

@@ -116,8 +116,13 @@ async fn complete_from(report: &Report, form: &mut StreamedForm) -> HandlerResul
     }
     let has_items = node.field("failed_items").is_some_and(|items| items.elements().is_some());
     let (row, caller) = if let Some(token) = target {
-        let delivery = receive(form, has_items, workers.begin_target_delivery(id, token).await?).await?;
-        workers.target_completes(call.correlation_id(), id, token, outcome, delivery).await?
+        let delivery =
+            receive(form, has_items, call.service.callback_service().begin_target_delivery(id, token).await?)
+                .await?;
+        call.service
+            .callback_service()
+            .target_completes(call.correlation_id(), id, token, outcome, delivery)
+            .await?
     } else {
         let caller = call.writer(Some(node))?;
         let delivery = receive(form, has_items, workers.begin_delivery(&caller, id, token).await?).await?;

@@ -2,8 +2,8 @@
 //! asynchronously.
 
 use actix_web::HttpResponse;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::command::AttemptOutcome;
 use escapement_executor::LeaseToken;
 use escapement_formats::json::{Node, ValidationError};

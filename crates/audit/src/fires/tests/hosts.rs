@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::executions::inputs::ExecutionInputs;
 use escapement_domain::messages::event::AttemptEnded;
 use escapement_domain::workflows::{Matrix, WorkflowEvent};

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::messages::event::CorrectionEvent;
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
+use escapement_schedule::calendar::{Calendar, CalendarMode};
 
 use super::*;
 
@@ -267,7 +267,7 @@ fn a_step_is_no_occurrence_and_does_not_count_towards_max_runs() {
     twice.max_runs = Some(2);
     let mut log = SyntheticLog::of(&twice, 0, 60);
     log.fires(10, 0);
-    let since = escapement_domain::encoding::codec::Since;
+    let since = escapement_base::codec::Since;
     let step = |step| Occurrence::Step { run: ExecutionId(10), round: 1, step, item: None, since };
     log.skips(step(0), 10, SkipReason::NoneFailed);
     let scheduled = Event::TaskScheduled {

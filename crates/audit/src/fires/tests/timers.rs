@@ -1,6 +1,6 @@
 //! Reconciliation of the timers that are due in minutes 10 to 20.
 
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::executions::inputs::ExecutionInputs;
 use escapement_domain::tasks::state::PauseTerms;
 use escapement_domain::timers::{TimerEvent, TimerId, TimerOrigin};

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
+use escapement_base::collecting::CollectTree as _;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, pairs, short_time};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::messages::record::Hash;
 use escapement_responses::access::Grant;
 use serde_json::json;

@@ -1,12 +1,12 @@
 //! `user`: disables and enables users and service accounts, and gives their tasks to others.
 
 use clap::Subcommand;
+use escapement_base::collecting::SharedSort as _;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::base::collecting::SharedSort as _;
 use escapement_responses::access::{ApiKey, DisabledUser, OwnedTask};
 use escapement_service::admin::access::input::WantedOwner;
 use serde_json::json;

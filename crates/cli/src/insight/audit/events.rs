@@ -3,12 +3,12 @@
 //! Invariant: each event is read once, in hash chain order; a page that makes no progress is an error. Does
 //! not contain: verification and replay, which need the stored bytes and not the API's representation.
 
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::response::WithJson;
 use escapement_client::screen::Screen;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_formats::csv::{self, Quoting};
 use escapement_responses::List;
 use escapement_responses::audit::event::Event;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use escapement_audit::Archive;
 use escapement_audit::fires::Range;
+use escapement_base::identifier::TaskId;
 use escapement_client::client::Client;
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
-use escapement_domain::base::identifier::TaskId;
 use escapement_domain::monitoring::ledger::Verdict;
 use escapement_responses::ledger::{LedgerPage, Selection};
 use escapement_responses::schedules::fires::AuditedFire;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_audit::Archive;
 use escapement_audit::fires::{FiresOptions, Range, Totals, archived_fires};
+use escapement_base::identifier::TaskId;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
@@ -14,7 +15,6 @@ use escapement_client::progress::Progress;
 use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, note, or_dash, or_empty};
 use escapement_client::table::{Narrow, Table, visible};
-use escapement_domain::base::identifier::TaskId;
 use escapement_domain::tasks::definition::Definition;
 use escapement_responses::schedules::fires::{AuditedFire, AuditedFires, AuditedHosts, FireTotals};
 use serde::Serialize;

@@ -13,15 +13,15 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use escapement_audit::fires::Range;
 use escapement_audit::{self, Archive, Checkpoint, ReplayUntil, Replayed, Verified};
+use escapement_base::identifier::TaskId;
 use escapement_client::connection::{ConnectionOptions, Output};
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note, or_dash};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::with_node;
-use escapement_domain::base::identifier::TaskId;
 use escapement_domain::executions::state::Status;
-use escapement_domain::schedule::BusinessClock;
+use escapement_schedule::BusinessClock;
 use serde_json::{Value, json};
 
 use crate::context::completion::task_names;
@@ -498,7 +498,7 @@ fn state(replayed: &Replayed) -> String {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::timestamp::Timestamp;
 
     use super::*;
 

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use escapement_audit::json::AuditEvent;
 use escapement_audit::{Archive, Checkpoint, Proof, ProofError};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::screen::{Screen, note};
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;

@@ -1,10 +1,10 @@
 //! `report`: a tenant's results over a period, as text, HTML or CSV.
 
 use clap::Args;
+use escapement_base::timestamp::Span;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
-use escapement_domain::base::timestamp::Span;
 use escapement_formats::duration;
 
 use crate::context::date_range::{RangeEnd, parse_range_end, utc_days};

@@ -3,12 +3,12 @@
 //! Does not contain: aggregation, which the node does.
 
 use clap::Args;
+use escapement_base::timestamp::Span;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::table::{Narrow, Table, shortened};
-use escapement_domain::base::timestamp::Span;
 use escapement_responses::reports::{Metrics, Statistics};
 
 use crate::context::date_range::{RangeEnd, parse_range_end, utc_days};

@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use clap::builder::PossibleValuesParser;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
@@ -9,7 +10,6 @@ use escapement_client::screen::{Screen, exact_time, or_dash, or_empty, short_tim
 use escapement_client::table::{Narrow, Sheet, Table, visible};
 use escapement_client::with_node;
 use escapement_client::zone::Zone;
-use escapement_domain::base::enum_names::EnumNames as _;
 use escapement_domain::monitoring::monitor::MonitorState;
 use escapement_responses::monitors::{Monitor, PingAddress, PingKey};
 

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::problem::Subcode;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
 use escapement_client::zone::Zone;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::received::Notification;
 use escapement_service::monitoring::notifications::Channel;
 use escapement_service::monitoring::notifications::input::{Acknowledgement, Replay};

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use escapement_base::identifier::CommandId;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
@@ -11,7 +12,6 @@ use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, exact_time, json_text, note, or_empty, short_time};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::zone::Zone;
-use escapement_domain::base::identifier::CommandId;
 use escapement_domain::executions::bulk_operation::BulkAction;
 use escapement_domain::executions::state::Status;
 use escapement_responses::bulk_operations::{BulkOperation, BulkOutcomes};

@@ -1,9 +1,9 @@
 //! The options with which a retry corrects its values and its definition.
 
 use clap::Args;
+use escapement_base::json::Json;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
-use escapement_domain::base::json::Json;
 use escapement_responses::received::Task;
 
 use super::changed_task::run_of;

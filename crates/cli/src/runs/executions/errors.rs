@@ -1,12 +1,12 @@
 //! `execution errors`: the failures of a task by cause.
 
 use clap::Args;
+use escapement_base::timestamp::Span;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, short_time};
 use escapement_client::table::{Sheet, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::base::timestamp::Span;
 use escapement_responses::failure_groups::FailureGroups;
 use serde_json::json;
 

@@ -393,7 +393,7 @@ fn sheet(execution: &Execution, zone: Zone) -> String {
     }
     if let Some(delay) = execution.start_delay_ms {
         let hint = if delay < 1_000 { "" } else { "; `escapement why` explains it" };
-        sheet.line("start delay", format!("{}{hint}", escapement_domain::base::timestamp::Span(delay)));
+        sheet.line("start delay", format!("{}{hint}", escapement_base::timestamp::Span(delay)));
     }
     if let Some(ahead) = execution.clock_ahead_ms {
         sheet.line("leader's clock", format!("{ahead} ms ahead of most nodes' clocks"));

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;

@@ -6,6 +6,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use clap::Args;
+use escapement_base::identifier::ExecutionId;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
@@ -13,7 +14,6 @@ use escapement_client::response::WithJson;
 use escapement_client::screen::{Screen, instant, or_dash};
 use escapement_client::table::visible;
 use escapement_client::zone::Zone;
-use escapement_domain::base::identifier::ExecutionId;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, LogLine, Status};
 use serde_json::json;

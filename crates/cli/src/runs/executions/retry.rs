@@ -1,12 +1,12 @@
 //! `execution retry`.
 
 use clap::Args;
+use escapement_base::json::Json;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
-use escapement_domain::base::json::Json;
 use escapement_domain::executions::bulk_operation::BulkAction::Retry;
 use escapement_responses::bulk_operations::{BulkOperation, BulkOutcomes};
 use escapement_responses::executions::{DeadLettersRetried, Execution};

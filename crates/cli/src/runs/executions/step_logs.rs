@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use escapement_base::collecting::SharedSort as _;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::response::WithJson;
-use escapement_domain::base::collecting::SharedSort as _;
 use escapement_domain::tasks::definition::Definition;
 use escapement_responses::List;
 use escapement_responses::executions::{Execution, LogLine, Status};

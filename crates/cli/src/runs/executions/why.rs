@@ -1,12 +1,12 @@
 //! `why`: where the time of an execution went.
 
 use clap::Args;
+use escapement_base::timestamp::Span;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::table::visible;
-use escapement_domain::base::timestamp::Span;
 use escapement_responses::delays::DelayExplanation;
 
 use super::execution_ref::ExecutionRef;

@@ -6,12 +6,12 @@ use std::process::Command;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, or_dash, short_time};
 use escapement_client::table::{Narrow, Table, visible};
 use escapement_client::zone::Zone;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
 use escapement_responses::test_exemptions::TestExemption;

@@ -1,12 +1,12 @@
 //! Prints the test results of a task's latest runs.
 
+use escapement_base::timestamp::Span;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, or_dash, short_time};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::zone::Zone;
-use escapement_domain::base::timestamp::Span;
 use escapement_responses::test_results::TestCounts;
 use escapement_responses::test_trend::{TestCaseTrend, TestGroupCounts, TestRun, TestTrend};
 use escapement_service::runs::test_results::{CaseCounts, short_commit};

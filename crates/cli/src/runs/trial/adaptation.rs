@@ -5,15 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TaskId;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::expression::Expression;
 use escapement_domain::tasks::definition::Definition;
+use escapement_expression::Expression;
 use escapement_formats::json;
 use escapement_service::tasks::definition_warnings;
 use escapement_task_files::tasks::{

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 
 use escapement_actors::ports::{OutputChunk, OutputStream};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::ExecutionId;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::response::{ApiResponse, WithJson};
 use escapement_client::screen::{Screen, note, or_empty};
 use escapement_client::table::{Narrow, Table, visible};
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::ExecutionId;
 use escapement_responses::executions::{Execution, LogLine, Status};
 use escapement_responses::workflows::approval::Approval;
 use escapement_responses::workflows::run::{Run, Step};

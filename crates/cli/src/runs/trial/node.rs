@@ -7,11 +7,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use escapement_actors::ports::OutputChunk;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::Client;
 use escapement_client::connection::{Connection, parse_address};
 use escapement_client::failure::Failure;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Starts a node. If a time is given, its clock shows that time until it is resumed.

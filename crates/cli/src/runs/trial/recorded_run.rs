@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::json::Json;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{instant, note};
 use escapement_client::table::visible;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::artifact::is_path;
 use escapement_domain::tasks::parameter_kinds::ParameterKind;
 use escapement_responses::artifacts::Artifact;

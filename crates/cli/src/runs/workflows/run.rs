@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::json::Json;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
@@ -11,8 +13,6 @@ use escapement_client::screen::{Screen, exact_time, or_dash, or_empty, short_tim
 use escapement_client::table::{Narrow, Sheet, Table, shortened, visible};
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::json::Json;
 use escapement_domain::workflows::Workspace;
 use escapement_responses::executions::Execution;
 use escapement_responses::workflows::run::{Run, Step};

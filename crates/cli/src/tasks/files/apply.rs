@@ -10,13 +10,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use escapement_base::limits::BULK_TASKS_MAX;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::problem::Problem;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_domain::base::limits::BULK_TASKS_MAX;
 use escapement_domain::tasks::change::GROUP_PREFIX;
 use escapement_responses::OpenEnum;
 use escapement_responses::tasks::task::{self, TaskPlan};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::identifier::TaskId;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::response::WithJson;
-use escapement_domain::base::identifier::TaskId;
 use escapement_responses::received::Task;
 use serde_json::Value;
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use escapement_base::timestamp::Timestamp;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_formats::yaml;
 use escapement_task_files::tasks::minimal_fields;
 use serde_json::{Value, json};

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::collecting::{CollectTree as _, SharedSort as _};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
 use escapement_formats::json::escaped;
 use escapement_security::secrets_named;
 use escapement_task_files::tasks::written;

@@ -8,20 +8,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
+use escapement_base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::record::Hash;
-use escapement_domain::schedule::calendar::Calendar;
-use escapement_domain::schedule::{DisplayedInstant, LocalClock};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_formats::json;
+use escapement_schedule::calendar::Calendar;
+use escapement_schedule::{DisplayedInstant, LocalClock};
 use escapement_service::tasks::schedules::describe_definition;
 use escapement_service::tasks::{AnonymousHook, definition_warnings, relation_errors};
 use escapement_task_files::tasks::{

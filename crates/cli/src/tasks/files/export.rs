@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
 use escapement_responses::tasks::task::TaskPlan;
 use escapement_security::secrets_named;
 use escapement_task_files::tasks::{self, lift_finally, minimal_fields};

@@ -2,12 +2,12 @@
 //!
 //! Does not contain: reading, which is in `loading`.
 
+use escapement_base::collecting::SharedSort as _;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::problem::Problem;
 use escapement_client::screen::Screen;
 use escapement_client::table::visible;
-use escapement_domain::base::collecting::SharedSort as _;
 use escapement_formats::json;
 use escapement_task_files::files::{Origin, hint, split_pointer, text_about};
 use escapement_task_files::tasks::{Warning, written_pointer};

@@ -7,13 +7,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::limits::CAPACITY_MAX;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::problem::Subcode;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::limits::CAPACITY_MAX;
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_formats::json::{self, ValidationError};
+use escapement_schedule::calendar::Calendar;
 use escapement_security::Permission;
 use escapement_service::admin::access::grants::{grant_name, wanted_grant};
 use escapement_service::admin::changes::notification_json;

@@ -3,7 +3,7 @@
 //! The node returns `***` for a credential, and keeps the stored one when it receives `***`. This module
 //! predicts what the node will keep, without knowing the values.
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_security::secrets_named;
 use escapement_service::monitoring::notifications::{Channel, Escalation, Routing};
 use serde_json::{Value, json};

@@ -11,17 +11,17 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use clap::Args;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::{ConnectionOptions, Output};
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::zone::Zone;
 use escapement_client::{system, with_node};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::{Day, Entry, Verdict};
-use escapement_domain::schedule::{BusinessClock, local_time};
 use escapement_responses::ledger::export::{Evidence, scope};
 use escapement_responses::ledger::{LedgerPage, PAGE_MAX, Selection, dates};
+use escapement_schedule::{BusinessClock, local_time};
 use escapement_service::tasks::ledger::{DAYS_MAX, LedgerQuery};
 
 use self::offline::Recomputed;

@@ -2,13 +2,13 @@
 
 use escapement_audit::fires::Seed;
 use escapement_audit::{Archive, AuditError};
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
 use escapement_client::progress::Progress;
 use escapement_client::table::visible;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::record::{ChainHead, Record, link};
 use escapement_domain::monitoring::ledger::{Day, Entry, Ledger, NoRows};
 use escapement_domain::tenants::shard::original_of;

@@ -3,13 +3,13 @@
 use std::ops::RangeInclusive;
 
 use clap::Args;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::response::ApiResponse;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::visible;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::{Day, Verdict};
 use escapement_responses::ledger::{LedgerItem, LedgerPage};
 use escapement_service::tasks::ledger::LedgerQuery;

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use escapement_base::timestamp::Timestamp;
 use escapement_client::screen::{or_dash, or_empty};
 use escapement_client::table::{Narrow, Table, shortened};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::{Day, Verdict};
 use escapement_responses::ledger::{LedgerItem, LedgerPage, LedgerTask, legend, mark};
 

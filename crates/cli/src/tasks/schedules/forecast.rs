@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, instant, note, or_dash, short_time};
 use escapement_client::table::Table;
 use escapement_client::zone::Zone;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_formats::duration;
 use escapement_responses::schedules::forecast::{LoadForecast, TenantForecast};
 

@@ -2,12 +2,12 @@
 //! the definition.
 
 use clap::{Args, Subcommand};
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, short_time};
 use escapement_client::table::Table;
 use escapement_client::zone::Zone;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::OpenEnum;
 use escapement_responses::received::OccurrenceOutcome;
 use escapement_responses::schedules::occurrence::ChangedOccurrence;

@@ -5,18 +5,18 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::connection::{ConnectionOptions, Output};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::table::{Narrow, Table};
 use escapement_client::{system, with_node};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
-use escapement_domain::schedule::{
+use escapement_schedule::trigger::{self, Dst, Syntax, Trigger};
+use escapement_schedule::{
     BusinessClock, DisplayedInstant, LocalClock, Schedule, ScheduleError, describe, looks_like_quartz,
 };
-use escapement_domain::tasks::trigger::{self, Dst, Syntax, Trigger};
 use serde_json::json;
 
 use super::{forecast, vectors};

@@ -5,16 +5,16 @@
 use std::fs;
 use std::path::Path;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
 use escapement_client::table::visible;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
-use escapement_domain::schedule::Schedule;
-use escapement_domain::tasks::trigger::{Dst, Syntax, Trigger};
 use escapement_formats::text::{decode_lossy, trim_bom};
+use escapement_schedule::Schedule;
+use escapement_schedule::trigger::{Dst, Syntax, Trigger};
 use serde::Deserialize;
 use serde_json::json;
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
+use escapement_base::collecting::CollectTree as _;
 use escapement_boxed::boxed;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note, pairs, short_time};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::zone::Zone;
-use escapement_domain::base::collecting::CollectTree as _;
 use escapement_responses::agents::{Agent, JoinToken, NewJoinToken};
 use escapement_service::monitoring::alerts::HostRule;
 use escapement_service::workers::agents::input::WantedAgentLabels;

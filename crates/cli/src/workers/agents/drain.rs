@@ -1,11 +1,11 @@
 //! `agent drain` and `agent undrain`.
 
 use clap::Args;
+use escapement_base::timestamp::Timestamp;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::visible;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_responses::agents::Agent;
 use serde_json::json;
 

@@ -9,13 +9,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use escapement_base::collecting::{CollectTree as _, SharedSort as _};
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
-use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
 use escapement_domain::hosts::HostSelector;
 use escapement_responses::executions::{Execution, Status};
 use escapement_responses::received::Task;

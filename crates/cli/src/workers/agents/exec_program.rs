@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::collecting::CollectTree as _;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::note;
 use escapement_client::table::visible;
-use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::hosts::{HostSelector, Labels};
 use serde::Deserialize;
 

@@ -1,10 +1,10 @@
 //! The tasks and the history of a host.
 
+use escapement_base::collecting::SharedSort as _;
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::Output;
 use escapement_client::failure::Failure;
 use escapement_client::screen::Screen;
-use escapement_domain::base::collecting::SharedSort as _;
 use escapement_responses::List;
 use escapement_responses::executions::Execution;
 

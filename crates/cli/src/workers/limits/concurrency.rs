@@ -1,13 +1,13 @@
 //! `pool` and `limit`: resource pools and concurrency limits.
 
 use clap::{Args, Subcommand};
+use escapement_base::limits::CAPACITY_MAX;
+use escapement_base::rate::Rate;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, exact_time, note, short_time};
 use escapement_client::table::{Narrow, Sheet, Table};
 use escapement_client::zone::Zone;
-use escapement_domain::base::limits::CAPACITY_MAX;
-use escapement_domain::base::rate::Rate;
 use escapement_responses::limits::gate::{Holder, Limit, Pool, PoolCapacity};
 use escapement_task_files::tasks::parse_rate;
 use serde_json::json;

@@ -6,7 +6,7 @@ use actix_web::{Error, HttpMessage as _};
 use escapement_api::problem::Problem;
 use escapement_api::router::BODY_BYTES_MAX;
 use escapement_api::streaming::{PartHead, StreamedBody, StreamedForm};
-use escapement_domain::base::limits::PARAMETERS_MAX;
+use escapement_base::limits::PARAMETERS_MAX;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::tasks::parameter_kinds::FILE_BYTES_MAX;
 use escapement_service::ServiceError;

@@ -8,8 +8,8 @@ use actix_web::body::MessageBody as _;
 use actix_web::http::StatusCode;
 use actix_web::http::header::HeaderMap;
 use actix_web::web::Bytes;
-use escapement_domain::base::limits::IDEMPOTENCY_WINDOW;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::limits::IDEMPOTENCY_WINDOW;
+use escapement_base::timestamp::Timestamp;
 use parking_lot::Mutex;
 
 use crate::context::frame::Rendered;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_api::request::Parameters;
 use escapement_audit::json::AuditEvent;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_service::insight::audit::task_names::TaskNames;

@@ -5,7 +5,7 @@ mod sentence;
 
 use askama::Template;
 use escapement_audit::json::AuditEvent;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_service::context::read_models::EventQuery;

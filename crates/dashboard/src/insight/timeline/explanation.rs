@@ -1,7 +1,7 @@
 //! Explains why a task did or did not run at a time that the user clicked.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 
 use crate::context::formatting::DisplayTime;
 use crate::context::frame::{PageError, Visitor};

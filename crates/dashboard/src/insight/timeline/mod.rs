@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use askama::Template;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_service::context::read_models::{AttemptEnding, ExecutionQuery, ExecutionRow};

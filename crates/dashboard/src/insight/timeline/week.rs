@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chrono::{NaiveDate, Timelike as _};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::forecast::Peak;
 use escapement_service::tasks::schedules::forecast::ForecastQuery;
 

@@ -1,7 +1,7 @@
 //! The form of an alert rule.
 
 use escapement_api::problem::Problem;
-use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_responses::alerts::Alert;
 use escapement_service::monitoring::alerts::input::alert_rule;
 use escapement_service::monitoring::alerts::{AlertMetric, HostMetric, ResultRule};

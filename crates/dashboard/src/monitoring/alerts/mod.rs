@@ -3,9 +3,9 @@
 pub(crate) mod form;
 
 use askama::Template;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::alert::AlertFinding;
 use escapement_security::Permission;
 use escapement_service::monitoring::alerts::service::AlertView;

@@ -1,8 +1,8 @@
 //! The list of monitors, with those that are down first.
 
 use askama::Template;
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::TaskId;
 use escapement_domain::executions::state::Status;
 use escapement_domain::monitoring::monitor::{MonitorState, PingKind};
 use escapement_security::Permission;

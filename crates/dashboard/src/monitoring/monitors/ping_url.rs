@@ -1,7 +1,7 @@
 //! Shows and rotates the ping URL of a task or, on a route without a task, the tenant's ping key.
 
 use askama::Template;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_service::ServiceError;
 use escapement_service::monitoring::monitors::PING_SECRET_PURPOSE;
 

@@ -1,7 +1,7 @@
 //! The form of a notification, with its channel and escalation steps.
 
 use escapement_api::problem::Problem;
-use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_domain::tasks::definition::{Definition, WorkKind as TaskKind};
 use escapement_formats::json::ValidationError;
 use escapement_responses::notifications::Notification;

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::incident::IncidentKind;
 use escapement_domain::monitoring::notification::Delivery;
 use escapement_responses::notifications::Destination;

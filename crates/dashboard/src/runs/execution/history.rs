@@ -3,9 +3,9 @@
 //! Only events name their actor, and they are indexed by task. A bounded number of the task's events is read
 //! after the execution's start and before its end.
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::{CancelCause, Occurrence, Status};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;

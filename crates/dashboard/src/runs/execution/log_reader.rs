@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use escapement_domain::base::identifier::{ExecutionId, NodeId};
+use escapement_base::identifier::{ExecutionId, NodeId};
 use escapement_service::context::read_models::{ExecutionRow, OutputCursor, OutputLine};
 use escapement_service::runs::executions::service::LogQuery;
 use escapement_service::{Caller, Consistency, Service, ServiceError};

@@ -97,7 +97,7 @@ fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::timestamp::Timestamp;
 
     use super::*;
 

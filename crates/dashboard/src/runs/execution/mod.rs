@@ -7,7 +7,7 @@ mod log_text;
 mod time_bar;
 
 use askama::Template;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::event::SkipReason;
 use escapement_domain::monitoring::ledger::Day;

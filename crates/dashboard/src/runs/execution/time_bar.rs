@@ -1,6 +1,6 @@
 //! The bar that explains an execution's time: its waits, its attempts and its expected end.
 
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_service::context::read_models::{AttemptEnding, ExecutionQuery, ExecutionRow};
 use escapement_service::{Caller, Consistency};

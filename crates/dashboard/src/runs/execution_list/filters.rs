@@ -1,7 +1,7 @@
 //! The filter of executions in a page's address. The list, the failures by cause and bulk operations share it.
 
 use escapement_api::request::Parameters;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::Status;
 use escapement_service::tasks::listing::TaskFilter;

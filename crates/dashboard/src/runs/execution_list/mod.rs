@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use actix_web::http::StatusCode;
 use askama::Template;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::tasks::parameter_kinds::concealed;

@@ -3,7 +3,7 @@
 pub(crate) mod form;
 
 use askama::Template;
-use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_security::Permission;
 use escapement_service::runs::hooks::HookView;
 

@@ -1,6 +1,6 @@
 //! The pass rate and the duration of a task's runs, drawn over the columns of its grid.
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_service::runs::test_results::{CaseCounts, TestRun};
 
 use crate::context::formatting::{format_duration, format_rough_duration};

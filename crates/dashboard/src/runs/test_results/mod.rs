@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use askama::Template;
 use escapement_api::handlers::runs::test_results::{cause, executions, respond_with_report, status};
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::Status;
 use escapement_service::context::read_models::ExecutionRow;
 use escapement_service::runs::test_results::{CaseCause, CaseCounts, CaseStatus, MergedCase};

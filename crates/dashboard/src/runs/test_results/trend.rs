@@ -3,7 +3,7 @@
 use askama::Template;
 use escapement_api::handlers::runs::test_results::group;
 use escapement_api::request::Parameters;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_formats::csv::{self, Quoting};
 use escapement_service::runs::test_results::{
     CaseGroup, CaseStatus, CaseTrend, NEW_FAILURE_RUNS, QuarantinedCase, TestRun, TestTrend,

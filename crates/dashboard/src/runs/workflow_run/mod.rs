@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::state::Status;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::workflows::Plan;

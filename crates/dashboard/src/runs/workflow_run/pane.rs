@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_service::context::read_models::ExecutionRow;
 use escapement_service::runs::executions::artifacts::ArtifactQuery;

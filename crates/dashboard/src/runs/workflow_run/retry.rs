@@ -1,6 +1,6 @@
 //! "Retry from here": what it repeats, and the question before it discards an approval or repeats an occurrence.
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::state::Status;
 use escapement_domain::workflows::Plan;
 use escapement_service::runs::executions::corrections::RetryCorrection;

@@ -1,6 +1,6 @@
 //! The chart of a run on each host: one box per host, in as many lanes as ran at once.
 
-use escapement_domain::base::collecting::SharedSort as _;
+use escapement_base::collecting::SharedSort as _;
 use escapement_domain::executions::state::Status;
 use escapement_service::runs::workflows::steps::WorkflowStep;
 

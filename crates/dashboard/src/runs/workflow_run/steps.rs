@@ -2,7 +2,7 @@
 
 use escapement_api::problem::Problem;
 use escapement_api::request::Parameters;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_responses::workflows::steps::host_reason;
 use escapement_service::context::error::RecordedDecision;

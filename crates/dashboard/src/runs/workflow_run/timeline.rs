@@ -2,7 +2,7 @@
 //!
 //! The time between a round's end and its manual retry is left out, or a long pause would squeeze the steps into lines.
 
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_service::context::read_models::{AttemptEnding, ExecutionRow};
 

@@ -1,7 +1,7 @@
 //! Converts between a field's JSON value and the text in its form control.
 
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::schedule::local_time;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::local_time;
 use escapement_task_files::files::read_value;
 use serde_json::{Map, Value, json};
 

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use catalog::{Field, Section, TASK};
 use chrono_tz::Tz;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_formats::json::ValidationError;
 use escapement_formats::yaml;
 use escapement_task_files::files;

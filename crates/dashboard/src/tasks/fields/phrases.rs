@@ -2,9 +2,9 @@
 
 use chrono::{NaiveDate, NaiveTime, TimeZone as _, Timelike as _, Weekday};
 use chrono_tz::Tz;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::schedule::local_time;
+use escapement_base::timestamp::Timestamp;
 use escapement_formats::duration;
+use escapement_schedule::local_time;
 
 /// The trigger type that a phrase describes, and its expression, interval or time.
 pub(super) fn schedule(text: &str, now: Timestamp, zone: Tz) -> Option<(&'static str, String)> {

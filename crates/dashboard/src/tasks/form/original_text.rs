@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_base::collecting::{CollectTree as _, SharedSort as _};
 use escapement_formats::json::{self, Node};
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use chrono::Datelike as _;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::monitoring::ledger::{Counts, Day, TaskDays, Verdict};
 use escapement_service::insight::reports::verdicts::summary;
 use escapement_service::tasks::ledger::LedgerQuery;

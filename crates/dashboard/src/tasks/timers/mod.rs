@@ -6,9 +6,9 @@ pub(crate) mod form;
 
 use actix_web::web::Form;
 use askama::Template;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::timers::{Timer, TimerId, TimerRejection};
 use escapement_service::ServiceError;

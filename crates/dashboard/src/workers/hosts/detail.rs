@@ -6,7 +6,7 @@ use actix_web::http::StatusCode;
 use actix_web::web::Form;
 use askama::Template;
 use escapement_api::problem::Problem;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::{Labels, is_node_host};
 use escapement_domain::messages::command::Programs;
 use escapement_formats::json::{self, ValidationError};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use askama::Template;
-use escapement_domain::base::collecting::SharedSort as _;
+use escapement_base::collecting::SharedSort as _;
 use escapement_domain::hosts::{Labels, is_node_host};
 use escapement_security::Permission;
 use escapement_service::workers::agents::{AgentAttemptView, AgentProblem, AgentView};

@@ -1,7 +1,7 @@
 //! The forms of pools and limits. A limit is named `kind:name`, such as `label:team=qa`.
 
 use escapement_api::problem::Problem;
-use escapement_domain::base::limits::CAPACITY_MAX;
+use escapement_base::limits::CAPACITY_MAX;
 use escapement_domain::placement::ConcurrencyLimit;
 use escapement_formats::json::read;
 use escapement_responses::limits::gate::{Limit, Pool};

@@ -5,8 +5,8 @@ pub(crate) mod forms;
 use std::collections::BTreeSet;
 
 use askama::Template;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::limits::CAPACITY_MAX;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::limits::CAPACITY_MAX;
 use escapement_domain::placement::{BreakerState, ConcurrencyLimit};
 use escapement_security::Permission;
 use escapement_service::tasks::listing::TaskFilter;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use escapement_actors::ports::ArtifactWriter;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::messages::record::Hash;
 use futures::{StreamExt as _, stream};

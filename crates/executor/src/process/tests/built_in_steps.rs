@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::tasks::script::{InterpreterSource, Script};
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -103,10 +103,8 @@ fn start(
     rules.files.workspaces = Some(host.join("workspaces"));
     let executor = ProcessExecutor::new(rules, host.join("work"), launcher, clock()).unwrap();
     executor.use_exchange(Arc::new(super::artifacts::MemoryExchange::default()));
-    let mut order = AttemptOrder {
-        timeout,
-        ..order(Action::Container(action, escapement_domain::encoding::codec::Since))
-    };
+    let mut order =
+        AttemptOrder { timeout, ..order(Action::Container(action, escapement_base::codec::Since)) };
     // The file of a token is named after its attempt, so the cleanup of a parallel test would remove it.
     order.fencing_token += u64::from(order.action.workspace().is_some());
     let secrets = SecretUse { mask: Mask::of(["hunter2"]), is_present: true, ..SecretUse::default() };
@@ -145,7 +143,7 @@ async fn git_in_a_container_gets_a_token_that_the_engine_never_sees() {
     ));
     // Without a commit, a `finally` step checks nothing out.
     let run = json!({
-        "id": (1, order(Action::Container(action.clone(), escapement_domain::encoding::codec::Since)).execution),
+        "id": (1, order(Action::Container(action.clone(), escapement_base::codec::Since)).execution),
         "is_finally": true, "is_successful": false, "step": 1, "succeeded": [], "remedy": "",
     });
     action.setup.change(|setup| {

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 
 use super::super::{LineStream, OutputLine, Pack, PackKey, key_of};
 use super::{FOLDER, Location, OutputFile, Packs, name, payload};

@@ -7,7 +7,7 @@ use std::io;
 use std::task::Poll;
 
 use bytes::Bytes;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use futures::future::BoxFuture;
 
 use super::Runner;

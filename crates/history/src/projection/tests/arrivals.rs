@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_actors::local_replica::LocalReplica;
+use escapement_base::codec::{self, Since};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::record::{ChainHead, Record};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::{ShardRequest, ShardStep};
 use futures::future::BoxFuture;
-use escapement_actors::local_replica::LocalReplica;
 
 use super::pruning::{Peer, fires};
 use super::*;

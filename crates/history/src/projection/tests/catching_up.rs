@@ -3,9 +3,9 @@
 use std::io;
 
 use bytes::Bytes;
-use escapement_domain::base::identifier::TaskId;
-use futures::future::BoxFuture;
 use escapement_actors::local_replica::LocalReplica;
+use escapement_base::identifier::TaskId;
+use futures::future::BoxFuture;
 
 use super::*;
 use crate::ports::History;

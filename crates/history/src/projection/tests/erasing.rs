@@ -1,14 +1,14 @@
 //! A deleted tenant's data is erased despite interruptions, and its hash chain still verifies.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_actors::local_replica::LocalReplica;
+use escapement_actors::ports::{OutputChunk, OutputStore as _, OutputStream};
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::Request;
 use escapement_domain::state::Deletion;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tenants::deletion::TenantDeletion;
-use escapement_actors::local_replica::LocalReplica;
-use escapement_actors::ports::{OutputChunk, OutputStore as _, OutputStream};
 
 use super::pruning::{Peer, fires};
 use super::*;

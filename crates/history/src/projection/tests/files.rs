@@ -1,7 +1,7 @@
 //! The event log's files survive a crash at any point, are migrated from the first release, and report damage
 //! precisely.
 
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::record::{ChainHead, Record};
 
@@ -23,7 +23,7 @@ fn records(fires: usize) -> Vec<Record> {
 /// Appends records in batches, and returns the disk operation count and hash chain head after each.
 fn write(files: &Arc<FakeFiles>, records: &[Record]) -> Vec<(usize, ChainHead)> {
     let log = EventLog::open(files.clone()).expect("opens");
-    log.adopt_format(escapement_domain::encoding::codec::VERSION);
+    log.adopt_format(escapement_base::codec::VERSION);
     let mut reached = vec![(files.steps(), log.head(ACME))];
     let mut rest = records;
     // Less than a block at a time, and more.

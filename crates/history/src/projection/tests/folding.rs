@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_actors::local_replica::LocalReplica;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_domain::executions::waits::Wait;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::{Event, RequeueCause};
 use escapement_domain::tasks::definition::{Definition, Delivery, Overlap, Retry};
 use proptest::prelude::*;
-use escapement_actors::local_replica::LocalReplica;
 
 use super::*;
 

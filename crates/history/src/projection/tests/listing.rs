@@ -1,7 +1,7 @@
 //! Lists are newest first and complete, wherever the rows are; streams are oldest first.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_domain::tasks::definition::Definition;
 

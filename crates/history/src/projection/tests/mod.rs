@@ -21,15 +21,15 @@ mod world;
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TenantId;
+use disk::FakeFiles;
+use escapement_base::identifier::TenantId;
+use world::{FakeStorage, World, local};
 
 use super::*;
 use crate::event_log::{EventLog, put_block};
 use crate::output::{CapturedOutput, LineStream, OUTPUT_BYTES_MAX, OutputCapture, OutputLine};
 use crate::persistence::{Failure, HashChainErrorKind};
 use crate::ports::{Storage, Tree};
-use disk::FakeFiles;
-use world::{FakeStorage, World, local};
 
 /// Folds everything that the world's machine publishes during `act`, and returns the fully written storage.
 pub(super) fn folded(act: impl FnOnce(&mut World)) -> (World, Arc<FakeStorage>) {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_actors::ports::{OutputChunk, OutputStore, OutputStream};
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
 
 use super::*;
 use crate::ports::{Files as _, Write};
@@ -186,7 +186,7 @@ fn first_release_output_is_migrated_and_lost_rows_are_rebuilt() {
     // The first release's layout: a pack keyed by execution, attempt and number.
     let row = |pack: u32, lines: Vec<OutputLine>| {
         let key = [&execution.0.to_be_bytes()[..], &1_u32.to_be_bytes(), &pack.to_be_bytes()].concat();
-        Write { tree: Tree::Output, key, value: Some(escapement_domain::encoding::codec::encode(&lines)) }
+        Write { tree: Tree::Output, key, value: Some(escapement_base::codec::encode(&lines)) }
     };
     storage.write(vec![row(0, vec![line("one"), line("two")]), row(1, vec![line("three")])]).expect("memory");
     let open = || CapturedOutput::open(storage.clone(), storage.files()).expect("intact");

@@ -1,8 +1,8 @@
 //! Parameters are stored once, and an execution has them for as long as it is listed.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_base::codec::{Since, VERSION};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::messages::response::Accepted;

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_actors::local_replica::LocalReplica;
+use escapement_base::codec::{Since, VERSION};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::Request;
 use escapement_domain::monitoring::ledger::{Day, Reader, Verdict};
 use escapement_domain::state::ClusterState;
 use futures::future::BoxFuture;
-use escapement_actors::local_replica::LocalReplica;
 
 use super::*;
 use crate::ports::History;

@@ -3,16 +3,16 @@
 use std::pin::pin;
 use std::sync::{Once, OnceLock};
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_actors::local_replica::LocalReplica;
+use escapement_base::codec::{Since, VERSION};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{AttemptOutcome, Request};
 use escapement_domain::messages::record::Hash;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tenants::legal_hold::{LegalHold, LegalHoldRequest};
 use escapement_domain::tenants::shard::{ShardRequest, ShardStep};
 use futures::FutureExt as _;
-use escapement_actors::local_replica::LocalReplica;
 
 use super::*;
 

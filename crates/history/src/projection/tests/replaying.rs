@@ -1,6 +1,6 @@
 //! The state replayed from the event log equals the live state.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::state::ClusterState;
 use proptest::prelude::*;
 
@@ -35,7 +35,7 @@ fn a_replay_stops_at_the_requested_point() {
     for (index, at, hash) in hashes {
         let by_index = replay(&log, Some(Until::LogIndex(index))).expect("intact");
         assert_eq!(by_index.replica.state_hash(), hash);
-        let instant = escapement_domain::base::timestamp::Timestamp(at);
+        let instant = escapement_base::timestamp::Timestamp(at);
         assert_eq!(
             replay(&log, Some(Until::Time(instant.into()))).expect("intact").replica.state_hash(),
             hash

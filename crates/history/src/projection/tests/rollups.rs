@@ -1,7 +1,7 @@
 //! The rollups of quarters of an hour that still change.
 
-use escapement_domain::base::identifier::{Incarnation, NodeId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{Incarnation, NodeId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{AttemptOutcome, Request};
 
 use super::world::definition;

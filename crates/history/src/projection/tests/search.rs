@@ -1,8 +1,8 @@
 //! Searches and groups agree with the rows, wherever those are and whichever release wrote them.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{Since, VERSION};
+use escapement_base::codec::{Since, VERSION};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::cause::Cause;
 use escapement_domain::executions::failure;
 use escapement_domain::executions::filter::ExecutionFilter;

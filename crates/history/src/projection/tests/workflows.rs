@@ -1,9 +1,9 @@
 //! A workflow has one history: its steps are found by id and by run, and stay as long as their run.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{AttemptOutcome, Reopening, Request};
 use escapement_domain::tasks::action::Action;

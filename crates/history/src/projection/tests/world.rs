@@ -7,8 +7,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_domain::base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_actors::local_replica::{Applied, LocalReplica};
+use escapement_base::identifier::{CommandId, ExecutionId, Incarnation, NodeId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::executions::state::{Execution, Status};
 use escapement_domain::executions::waits::Wait;
@@ -23,11 +24,10 @@ use escapement_domain::tasks::definition::{Definition, Delivery, Overlap, Retry}
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tasks::state::Stream;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
-use escapement_actors::local_replica::{Applied, LocalReplica};
 
 use super::super::ExecutionRow;
 use super::disk::FakeFiles;

@@ -1,6 +1,6 @@
 //! The pages of an execution and its log.
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::messages::command::{AttemptOutcome, Programs};
 use escapement_security::Role;
 use serde_json::json;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use actix_web::http::Method;
 use escapement_actors::intent::Intent;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::hosts::{AgentReport, AgentRequest, Labels};
 use escapement_domain::messages::command::{Programs, Request, WorkerCapabilities};
 use escapement_domain::messages::record::Hash;

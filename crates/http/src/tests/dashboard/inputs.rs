@@ -1,7 +1,7 @@
 //! What was typed into the forms of runs, timers and tasks is stored, or refused.
 
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::Request;
 use escapement_domain::timers::TimerRequest;
 use escapement_security::Role::Admin;

@@ -3,8 +3,8 @@
 mod problems;
 
 use actix_web::http::Method;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::command::Programs;
 use escapement_security::Role::{self, Admin, Viewer};

@@ -1,6 +1,6 @@
 //! The pages of the lists of tasks and executions, and the page of a task.
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::messages::command::Programs;
 use escapement_security::Role;
 use escapement_service::tasks::listing::TaskFilter;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use actix_web::http::Method;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::messages::command::Programs;
 use escapement_security::Role::Admin;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! When an execution counts as started, and whom `why` blames for the time before.
 
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::timestamp::Span;
 use escapement_domain::hosts::AgentRequest;
 use escapement_domain::hosts::instance::{Instance, InstanceReport, InstanceRequest};
 use escapement_domain::messages::command::Request;

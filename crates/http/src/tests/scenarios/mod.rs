@@ -46,9 +46,9 @@ mod workflows;
 use std::rc::Rc;
 
 use actix_web::rt::{System, SystemRunner};
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::{AttemptOutcome, LeaseEnd, Programs, Request};
 use escapement_domain::placement::BreakerState;
 use escapement_security::Role;

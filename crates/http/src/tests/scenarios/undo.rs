@@ -1,6 +1,6 @@
 //! What an undo restores, and which occurrences it catches up.
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 
 use super::*;
 

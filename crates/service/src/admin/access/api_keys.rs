@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::API_KEY_USE_RECORD_INTERVAL;
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::API_KEY_USE_RECORD_INTERVAL;
-use escapement_domain::base::timestamp::Span;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::tenants::rules::api_keys::KeyRefusal;

@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::limits::{
-    API_KEYS_MAX, SECRET_BYTES_MAX, SECRET_OWNERS_MAX, TOKEN_ID_BYTES_MAX,
-};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::limits::{API_KEYS_MAX, SECRET_BYTES_MAX, SECRET_OWNERS_MAX, TOKEN_ID_BYTES_MAX};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tenants::security as domain;
 use escapement_domain::tenants::security::KeyLimits;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};

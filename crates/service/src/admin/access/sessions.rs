@@ -1,9 +1,9 @@
 //! Signing out of the dashboard.
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
 use escapement_boxed::boxed;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::tenants::security::SecurityRequest;
 use escapement_domain::tenants::session::{EndedSession, SessionId};

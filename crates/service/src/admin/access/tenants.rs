@@ -1,8 +1,8 @@
 //! Permanent deletion of a tenant.
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
 use escapement_boxed::boxed;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Accepted;
 use escapement_domain::tenants::deletion::TenantDeletion;

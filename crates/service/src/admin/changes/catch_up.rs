@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::identifier::TenantId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TenantId;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::starts::{BackfillValues, StartRequest, StartSource};
 use escapement_domain::tasks::change::Subject;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::event::{Event, PlacementEvent};
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::alert::AlertEvent;

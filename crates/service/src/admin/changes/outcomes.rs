@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::command::OccurrenceOverride as OccurrenceChange;
 use escapement_domain::messages::event::{Event, PauseCause};

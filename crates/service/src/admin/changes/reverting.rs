@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, Intent, TaskChangeRequest, TaskChangeRequests};
 use escapement_actors::task::parts;
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::CHANGES_PER_COMMAND_MAX;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::limits::CHANGES_PER_COMMAND_MAX;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::test_exemption::ExemptionChange;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::response::Rejection;

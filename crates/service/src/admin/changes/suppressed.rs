@@ -6,20 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::BACKFILL_INSTANTS_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::limits::BACKFILL_INSTANTS_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::event::Event;
 use escapement_domain::monitoring::monitor::grace_of;
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 use escapement_domain::tasks::sealed::Sealed;
+use escapement_schedule::calendar::Calendar;
 
 use super::outcomes::{EVENTS_MAX, Outcomes, Present, Unknown};
 use super::sequel::{STAND_INS_MAX, Sequel, StandIn};

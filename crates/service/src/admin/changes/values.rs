@@ -1,6 +1,6 @@
 //! The values before and after a change, as a caller may see them.
 
-use escapement_domain::base::enum_names::EnumNames as _;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_domain::placement::ConcurrencyLimit;
 use escapement_domain::tasks::change::{Saved, Subject};
 use escapement_domain::tasks::sealed::Sealed;

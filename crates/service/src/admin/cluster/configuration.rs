@@ -1,9 +1,9 @@
 //! Reloads a running node's configuration.
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::NodeId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::placement::configuration::{NodeSettings, Settings};
 use escapement_executor::ProcessRules;

@@ -1,8 +1,8 @@
 //! The Raft group behind [`Cluster`].
 
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::schedule::{zone_data_source, zone_data_version};
+use escapement_base::identifier::NodeId;
 use escapement_raft::{Address, ChangeError, Group, Role};
+use escapement_schedule::{zone_data_source, zone_data_version};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{NodeId, TenantId};
+use escapement_base::limits::{COMMAND_BYTES_MAX, REENCRYPTIONS_PER_COMMAND_MAX};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{NodeId, TenantId};
-use escapement_domain::base::limits::{COMMAND_BYTES_MAX, REENCRYPTIONS_PER_COMMAND_MAX};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tasks::sealed::Sealed;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use escapement_base::identifier::NodeId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::NodeId;
 use escapement_domain::tenants::security::EncryptedKind;
 use escapement_security::{KeyId, Permission};
 

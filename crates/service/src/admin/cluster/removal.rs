@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_base::identifier::{NodeId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{NodeId, TenantId};
 use escapement_domain::messages::command::Request;
 use escapement_domain::state::ClusterState;
 use escapement_security::Permission;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use escapement_actors::intent::Intent;
 use escapement_actors::ports::OtherDiskUse;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::NodeId;
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::timestamp::Span;
 use escapement_domain::messages::command::Request;
 use escapement_domain::tenants::activity::ActivityKind;
 use escapement_security::Permission;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use escapement_actors::concurrency;
 use escapement_actors::intent::Intent;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::ShardCheck;
 

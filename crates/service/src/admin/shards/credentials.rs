@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::{self, Since};
 use escapement_domain::messages::record::Hash;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::rules::api_keys::KeyRefusal;

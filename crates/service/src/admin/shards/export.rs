@@ -6,7 +6,7 @@ use std::io::{self, Write};
 
 use escapement_actors::ports::Entropy;
 use escapement_audit::backup::Backup;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::{ChainHead, Record, erase};
 use escapement_domain::state::{CLUSTER_TENANT, ClusterState};
 use escapement_domain::tenants::shard::{

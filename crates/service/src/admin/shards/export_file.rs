@@ -10,14 +10,14 @@
 
 use std::io::{self, Read, Write};
 
+use escapement_base::codec::{self, CodecError};
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::{self, CodecError};
 use escapement_domain::messages::record::{ChainHead, Hash, link};
 use escapement_domain::tenants::shard::{COMMAND_BYTES_MAX, ShardStep, decompress_part};
+use escapement_history::ports::Cipher;
 use escapement_security::{DataKeys, Vault, WrappedKeys, WrappedKeysError};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use escapement_history::ports::Cipher;
 
 const MAGIC: &[u8] = b"ESCTENANT";
 const BACKUP_MAGIC: &[u8] = b"ESCBACKUP";

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::state::ClusterState;

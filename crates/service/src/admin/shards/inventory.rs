@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency::join_few;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_domain::state::{CLUSTER_TENANT, ClusterState};
 use escapement_domain::tenants::shard::{Location, Place, original_of};

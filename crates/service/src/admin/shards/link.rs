@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use escapement_actors::concurrency;
 use escapement_actors::intent::Intent;
+use escapement_base::codec::{self, Since};
 use escapement_boxed::boxed;
-use escapement_domain::encoding::codec::{self, Since};
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::CLUSTER_TENANT;

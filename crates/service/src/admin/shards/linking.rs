@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_base::collecting::CollectTree as _;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::state::{CLUSTER_TENANT, ClusterState};
 use escapement_domain::tenants::shard::{ShardRequest, ShardStep, original_of};

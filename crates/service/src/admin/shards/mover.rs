@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::limits::RESULTS_PER_COMMAND_MAX;
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::limits::RESULTS_PER_COMMAND_MAX;
 use escapement_domain::messages::record::{self, ChainHead, Record};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::{

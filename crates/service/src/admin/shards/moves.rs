@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_base::codec::Since;
 use escapement_boxed::boxed;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::{CLUSTER_TENANT, ClusterState};
 use escapement_domain::tenants::shard::{

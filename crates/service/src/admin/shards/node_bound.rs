@@ -1,6 +1,6 @@
 //! Finds the tasks that choose nodes as their hosts. On another shard, those names and labels mean other machines.
 
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::hosts::{HostSelector, is_node_host};
 use escapement_domain::tasks::sealed::Sealed;
 

@@ -2,8 +2,8 @@
 //! so it cannot show or operate on these after a move or import.
 
 use escapement_actors::intent::Intent;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::record::RecordHeader;
 use escapement_history::projection::{ExecutionQuery, ExecutionRow};

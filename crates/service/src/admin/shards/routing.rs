@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency;
+use escapement_base::codec;
 use escapement_boxed::boxed;
-use escapement_domain::encoding::codec;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::tenants::shard::{Location, Place};

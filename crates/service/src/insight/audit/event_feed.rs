@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
 use escapement_domain::messages::record::Record;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::Location;

@@ -80,8 +80,8 @@ impl EventTail {
 mod tests {
     use std::cell::Cell;
 
-    use escapement_domain::base::identifier::TenantId;
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::identifier::TenantId;
+    use escapement_base::timestamp::Timestamp;
     use escapement_domain::messages::event::Event;
     use escapement_domain::messages::record::{Hash, RecordHeader};
 

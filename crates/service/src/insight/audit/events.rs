@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::LogTime;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::LogTime;
 use escapement_domain::messages::record::Record;
 use escapement_domain::tasks::state::Stream;
 use escapement_security::Permission;

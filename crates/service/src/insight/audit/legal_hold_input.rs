@@ -1,6 +1,6 @@
 //! Validates legal holds.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::tenants::legal_hold::LegalHold;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_task_files::tasks::check_name;

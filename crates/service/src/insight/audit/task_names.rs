@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_domain::messages::event::Event;
 use escapement_domain::tasks::change::{ChangeEvent, Saved, Subject};
 use escapement_domain::tasks::sealed::Sealed;

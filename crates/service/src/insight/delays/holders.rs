@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_history::projection::Reason;
 
 use super::phases::first_grant;

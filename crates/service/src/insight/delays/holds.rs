@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::Event;
 use escapement_domain::starts::StartEvent;
 use escapement_domain::tasks::change::Subject;

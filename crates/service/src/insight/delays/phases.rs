@@ -1,7 +1,7 @@
 //! The phases of one execution, from its events or, where those are not needed or not at hand, from its row.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::inputs::StartOptions;
 use escapement_domain::executions::state::{Holder, Status};
 use escapement_domain::hosts::instance::Acceptance;
@@ -352,7 +352,7 @@ impl Tracer<'_> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::encoding::codec::Since;
+    use escapement_base::codec::Since;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use escapement_actors::wheel::NOTE_RENEWAL;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::event::Event;
 use escapement_domain::placement::{WaitNote, WaitsFor};
 use escapement_domain::tasks::scheduling_rules::{Requirement, SchedulingRules};

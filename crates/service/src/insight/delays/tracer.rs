@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::inputs::StartOptions;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::monitoring::deadline::Deadline;
-use escapement_domain::schedule::jitter_of;
 use escapement_domain::state::slots::Slots;
 use escapement_domain::tasks::definition::Overlap;
 use escapement_domain::tasks::name::HIDDEN_NAME;
 use escapement_domain::tasks::scheduling_rules::{Requirement, SchedulingRules, Timing};
 use escapement_domain::workflows::{Plan, Wait, item_label};
+use escapement_schedule::jitter_of;
 
 use super::holds::BETWEEN_STEPS;
 use super::phases::Phase;

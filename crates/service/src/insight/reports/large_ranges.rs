@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_domain::tasks::state::Task;
 
 use super::ReportService;

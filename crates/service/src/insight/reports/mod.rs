@@ -15,9 +15,9 @@ mod text;
 pub mod verdicts;
 
 use escapement_audit::fires::Range;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::ledger::{Counts, Verdict};
 pub use table::table;
 

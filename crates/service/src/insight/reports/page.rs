@@ -1,7 +1,7 @@
 //! A report as a standalone HTML page, for archiving, sending and printing.
 
 use askama::Template;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::ledger::Counts;
 
 use super::statistics::ExecutionAggregates;

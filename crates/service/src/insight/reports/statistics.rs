@@ -7,10 +7,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_security::Permission;
 
 use super::ReportService;

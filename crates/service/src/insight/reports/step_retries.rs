@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_domain::executions::state::Status;
 
 use super::ReportService;

@@ -1,7 +1,7 @@
 //! A report as CSV, with one line per task.
 
+use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
 use escapement_domain::monitoring::ledger::Verdict;
 use escapement_formats::csv::{lines, optional_cell};
 

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::alert::AlertFinding;
 use escapement_security::Permission;
 

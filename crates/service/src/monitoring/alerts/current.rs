@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::alert::AlertFinding;
 use escapement_domain::monitoring::rules::alerts::StoredAlert;
 use parking_lot::Mutex;

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::NodeId;
+use escapement_base::timestamp::{Span, Timestamp};
 
 /// The interval between samples.
 pub const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{TaskId, TenantId};
 use escapement_security::Permission;
 
 use super::AlertService;

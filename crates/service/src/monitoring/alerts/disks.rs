@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_actors::disk_space::Level;
+use escapement_base::identifier::{NodeId, TenantId};
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{NodeId, TenantId};
-use escapement_domain::base::timestamp::Span;
 use escapement_domain::hosts::node_host;
 use escapement_domain::monitoring::rules::alerts::StoredAlert;
 use escapement_executor::WORKSPACES_FACT;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::{Execution, Stage, Status};
 use escapement_domain::monitoring::alert::{AlertFinding, AlertRequest};
 use escapement_domain::monitoring::rules::alerts::StoredAlert;

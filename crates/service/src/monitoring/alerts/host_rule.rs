@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::host_samples::HostSample;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::enum_names::EnumNames;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::enum_names::EnumNames;
 use escapement_formats::json::{Field, Node, ValidationError, read_object};
 use escapement_security::Permission;
 use serde::{Deserialize, Serialize};

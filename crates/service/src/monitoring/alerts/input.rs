@@ -1,7 +1,7 @@
 //! Validates alert rules.
 
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::timestamp::Span;
 use escapement_formats::json::{
     Encode, Field, Node, ValidationError, ValidationErrors, read, request_body, unknown_name_error,
 };
@@ -186,10 +186,10 @@ fn value(metric: AlertMetric, field: &Field<'_>, errors: &mut ValidationErrors) 
         AlertMetric::FailureRate => field.per_mille(0..=1_000, errors).map(u64::from),
         AlertMetric::DiskFree => field.integer(1..=u64::MAX, errors),
         AlertMetric::QueueLength => field.integer(0..=u64::MAX, errors),
-        AlertMetric::DiskFullIn => field
-            .span(Span::minutes(1)..=escapement_domain::base::limits::SPAN_MAX, errors)
-            .map(|span| span.0),
-        _ => field.span(Span::ZERO..=escapement_domain::base::limits::SPAN_MAX, errors).map(|span| span.0),
+        AlertMetric::DiskFullIn => {
+            field.span(Span::minutes(1)..=escapement_base::limits::SPAN_MAX, errors).map(|span| span.0)
+        }
+        _ => field.span(Span::ZERO..=escapement_base::limits::SPAN_MAX, errors).map(|span| span.0),
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::json::steps;
-use escapement_domain::base::limits::{NAME_BYTES_MAX, SPAN_MAX};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::json::steps;
+use escapement_base::limits::{NAME_BYTES_MAX, SPAN_MAX};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, read_object, shown};
 use serde_json::Number;
 

@@ -6,10 +6,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::json::steps;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::json::steps;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::workflows::item_label;

@@ -1,7 +1,7 @@
 //! Rules on results see every success once, also across a change of the leader.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::{AttemptOutcome, Programs};
 use escapement_domain::messages::event::Event;
 use escapement_domain::monitoring::alert::AlertEvent;

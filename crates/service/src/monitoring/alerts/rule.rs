@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::enum_names::EnumNames;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::enum_names::EnumNames;
+use escapement_base::timestamp::Span;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use escapement_actors::disk_space::Level;
 use escapement_actors::ports::DiskUse;
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId};
 use escapement_domain::hosts::{AgentReport, AgentRequest};
 use escapement_domain::messages::command::{Programs, Request, WorkerCapabilities};
 use escapement_domain::messages::event::Event;

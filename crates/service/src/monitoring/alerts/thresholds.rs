@@ -3,7 +3,7 @@
 //! The baseline is the median of the same window on previous days, and its spread is the median absolute
 //! deviation (MAD). A single bad day changes neither.
 
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_history::projection::{ExecutionRow, MillisHistogram, Rollup};
 

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::monitoring::monitor::{KeyDigest, MonitorRequest};
@@ -241,7 +241,7 @@ impl<'a> MonitorService<'a> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::encoding::codec::VERSION;
+    use escapement_base::codec::VERSION;
     use escapement_formats::json;
     use escapement_security::Role;
 

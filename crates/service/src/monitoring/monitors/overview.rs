@@ -1,7 +1,7 @@
 //! Lists monitors by urgency, with a bounded scan.
 
+use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
 use escapement_domain::monitoring::monitor::MonitorState;
 use escapement_security::Permission;
 

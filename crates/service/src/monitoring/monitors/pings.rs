@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::{Draft, Intent, TaskChangeRequest, TaskChangeRequests};
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::json::quoted;
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::json::quoted;
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::failure::{Failure, FailureClass};
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Rejection;
@@ -18,7 +18,7 @@ use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 use escapement_security::{Principal, Role};
 
 use super::MonitorService;

@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::{Holder, Stage};
 use escapement_domain::messages::command::{AttemptOutcome, ExecutionClaim, OccurrenceOverride, Request};
 use escapement_domain::messages::response::{Accepted, Rejection};

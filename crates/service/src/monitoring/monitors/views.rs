@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::monitor::{Monitor, MonitorState};
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::coming::Fires;

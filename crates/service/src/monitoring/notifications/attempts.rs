@@ -1,6 +1,6 @@
 //! One delivery attempt through any channel. Event and queue channels are served inside the cluster.
 
-use escapement_domain::base::limits::EVENT_PAYLOAD_BYTES_MAX;
+use escapement_base::limits::EVENT_PAYLOAD_BYTES_MAX;
 use escapement_domain::messages::command::Idempotency;
 use escapement_formats::json;
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! Notification channels, as they are stored.
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

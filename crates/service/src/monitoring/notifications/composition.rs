@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::limits::SIGNAL_REASON_BYTES_MAX;
-use escapement_domain::base::template::first_line;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::limits::SIGNAL_REASON_BYTES_MAX;
+use escapement_base::template::first_line;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::monitoring::incident::{
     self, ChangedIncident, Detail, Envelope, IncidentKind, MessageEntry, Tracker,
@@ -340,7 +340,7 @@ impl NotificationService<'_> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::TaskId;
+    use escapement_base::identifier::TaskId;
 
     use super::*;
 

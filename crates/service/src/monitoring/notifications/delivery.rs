@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency::join_few;
+use escapement_base::limits::SIGNAL_REASON_BYTES_MAX;
+use escapement_base::planted::Bug;
 use escapement_boxed::boxed;
-use escapement_domain::base::limits::SIGNAL_REASON_BYTES_MAX;
-use escapement_domain::base::planted::Bug;
 use escapement_domain::monitoring::incident::{IncidentRequest, Log, MessageOutcome};
 use escapement_domain::state::ClusterState;
 use futures::future::join;

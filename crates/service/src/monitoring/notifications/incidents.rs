@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::monitoring::incident::{
     Incident, IncidentKind, IncidentRequest, MessageEntry, Outbox, Selection, Subject, Tracker,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::limits::{NAME_BYTES_MAX, SPAN_MAX};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::limits::{NAME_BYTES_MAX, SPAN_MAX};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::definition::WorkKind;
 use escapement_formats::json::{Field, Fields, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::secrets_named;

@@ -8,8 +8,8 @@ mod text;
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use sha2::{Digest as _, Sha256};
 
 use super::link::ProblemLink;

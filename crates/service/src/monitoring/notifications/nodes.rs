@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::monitoring::incident::{IncidentRequest, Log, NodeWatch, Signal};
 
 use super::NotificationService;

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::limits::SIGNALS_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::SIGNALS_PER_COMMAND_MAX;
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::incident::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::tasks::definition::WorkKind;
 use escapement_domain::tasks::state::Task;
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use escapement_actors::ports::{AttemptFailure, Clock};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::tasks::action::Action;
 use escapement_executor::{ActionRunner, SecretSource, with_secrets};

@@ -12,10 +12,10 @@ mod verdicts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
-use escapement_domain::base::timestamp::Span;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::cause::headline;
 use escapement_domain::executions::state::{CancelCause, Occurrence};
 use escapement_domain::hosts::agent_id;
@@ -28,9 +28,9 @@ use escapement_domain::monitoring::incident::{
     Detail, Incident, IncidentEvent, IncidentKind, Signal, Subject, Tracker,
 };
 use escapement_domain::monitoring::notification::NotificationEvent;
-use escapement_domain::schedule::jitter_of;
 use escapement_domain::tenants::memory::MemoryEvent;
 use escapement_domain::tenants::security::{API_KEY_SUBJECT, SecurityEvent};
+use escapement_schedule::jitter_of;
 
 pub(super) use self::listed::RecentEvents;
 use super::destinations::{channel_type, describe};

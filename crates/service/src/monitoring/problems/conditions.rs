@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_domain::monitoring::incident::{IncidentKind, Subject};
 use escapement_domain::state::ClusterState;
 use escapement_security::Permission;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::identifier::TenantId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TenantId;
 use escapement_domain::monitoring::ledger::{Entry, Verdict};
 
 use super::{Problem, ProblemKind, ProblemService};
@@ -76,8 +76,8 @@ impl<'a> ProblemService<'a> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::TaskId;
-    use escapement_domain::base::timestamp::Timestamp;
+    use escapement_base::identifier::TaskId;
+    use escapement_base::timestamp::Timestamp;
 
     use super::*;
 

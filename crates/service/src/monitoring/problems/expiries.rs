@@ -1,11 +1,11 @@
 //! API keys, certificates and calendars that run out.
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::ledger::{Day, PROBLEM_LISTED_FOR};
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode, Days};
 use escapement_domain::tasks::rules::calendars::StoredCalendar;
 use escapement_domain::tenants::rules::security::StoredApiKey;
+use escapement_schedule::calendar::{Calendar, CalendarMode, Days};
 use escapement_security::Permission;
 
 use super::conditions::sees_tenant;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{NodeId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{NodeId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::{Agent, is_node_host, node_host};
 use escapement_domain::monitoring::incident::{IncidentKind, NODE_OFFLINE_AFTER, Subject};
 use escapement_domain::state::ClusterState;

@@ -21,10 +21,10 @@ mod waits;
 
 use std::sync::Arc;
 
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::Entry;
 use escapement_formats::shell;
 

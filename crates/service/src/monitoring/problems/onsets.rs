@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::monitoring::incident::Subject;
 use escapement_domain::state::ClusterState;
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::Status;
 use escapement_domain::monitoring::ledger::Entry;
 

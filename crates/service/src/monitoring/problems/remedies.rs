@@ -2,7 +2,7 @@
 //!
 //! Invariant: no command runs a task before its predecessor, unless an operator has given that predecessor up.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::monitoring::ledger::{Entry, EntryOutcome, Verdict};
 
 use super::{ProblemService, Remedy};

@@ -1,7 +1,7 @@
 //! API keys that do not work until somebody decides about them.
 
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::rules::security::StoredApiKey;
 use escapement_domain::tenants::security::Suspension;

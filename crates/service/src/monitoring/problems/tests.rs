@@ -7,9 +7,9 @@ mod waits;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::hosts::{AgentEnd, AgentReport, AgentRequest, AttemptUpdate, JoinToken};
 use escapement_domain::messages::command::{
     AttemptOutcome, AttemptResult, Programs, Request, WorkerCapabilities,

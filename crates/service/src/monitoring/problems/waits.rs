@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::dependencies::rules::chains::WorkflowRun;
 use escapement_domain::executions::state::{Execution, Stage};
 use escapement_domain::monitoring::ledger::{START_GRACE, Standing};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
 use escapement_audit::backup::{AttemptFile, FileSink, FileSource};
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
+use escapement_base::identifier::{ExecutionId, NodeId, TaskId, TenantId};
 use escapement_domain::tasks::parameter_kinds::ParameterKind;
 use escapement_domain::tasks::sealed::Sealed;
 use futures::executor::block_on;

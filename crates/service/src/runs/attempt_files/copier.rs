@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use escapement_actors::local_replica::Applied;
+use escapement_base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::messages::event::Event;
 use escapement_domain::tenants::shard::original_of;
 use parking_lot::Mutex;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use escapement_actors::concurrency::join_few;
 use escapement_actors::ports::ArtifactKey;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::NodeId;
+use escapement_base::timestamp::Span;
 use escapement_domain::messages::record::Hash;
 
 use super::{AttemptFileService, OutputOrigin, total_bytes, uploads_output};

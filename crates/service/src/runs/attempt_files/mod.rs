@@ -13,8 +13,8 @@ mod copies;
 mod reading;
 mod receiving;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::tenants::shard::original_of;

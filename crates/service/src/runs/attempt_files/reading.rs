@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
-use escapement_domain::base::identifier::{NodeId, TenantId};
+use escapement_base::identifier::{NodeId, TenantId};
 use escapement_domain::tasks::parameter_kinds::Upload;
 use escapement_domain::tenants::shard::{Departure, Place};
+use escapement_history::output::OutputPosition;
 use futures::StreamExt as _;
 use futures::future::{Either, select};
 use futures::stream::FuturesUnordered;
-use escapement_history::output::OutputPosition;
 
 use super::{AttemptFileService, OutputOrigin, uploads_output};
 use crate::context::caller::Consistency;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{ArtifactRange, ArtifactWriter};
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::tenants::shard::{Arrival, Place};
-use parking_lot::Mutex;
 use escapement_history::output::OUTPUT_BYTES_MAX;
+use parking_lot::Mutex;
 
 use super::{AttemptFileService, OutputOrigin};
 use crate::context::ports::GatewayDependencies;

@@ -1,9 +1,9 @@
 //! Releases the joins and waits for a date on which a task has not succeeded.
 
 use escapement_actors::intent::Intent;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::dependencies::by_date::{DateRequest, KEPT_DAYS, is_forgotten};
 use escapement_domain::monitoring::ledger::{Day, Entry};
 use escapement_domain::starts::StartSource;

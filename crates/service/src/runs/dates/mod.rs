@@ -6,7 +6,7 @@ mod recalling;
 mod reruns;
 mod values;
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::dependencies::rules::chains::tasks_document;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::state::ClusterState;

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::limits::BACKFILL_INSTANTS_MAX;
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::limits::BACKFILL_INSTANTS_MAX;
-use escapement_domain::base::timestamp::Span;
 use escapement_domain::dependencies::by_date::{DateNeed, DateRequest, PassableDate};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Status;
 use escapement_domain::monitoring::ledger::Reader;
 use escapement_domain::starts::counting::Closure;

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::COMMAND_BYTES_MAX;
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::limits::COMMAND_BYTES_MAX;
-use escapement_domain::base::timestamp::Span;
 use escapement_domain::dependencies::by_date::{DateRequest, KEPT_DAYS, RECALLED_MAX};
 use escapement_domain::dependencies::rules::chains::StepOutcome;
 use escapement_domain::executions::state::Status;

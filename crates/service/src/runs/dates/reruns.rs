@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
 use escapement_domain::dependencies::by_date::{
     DateRequest, KEPT_DAYS, RERUN_TASKS_MAX, Rerun, RerunEntry, RerunRejection, RerunStart, is_forgotten,
 };

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::json::Json;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::monitoring::ledger::EntryOutcome;
 use escapement_domain::starts::counting::Values;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, AttemptOrder};
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::tasks::action::{Action, Completion};
 use escapement_domain::workflows::{Plan, When};

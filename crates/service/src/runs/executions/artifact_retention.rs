@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Span;
 use parking_lot::Mutex;
 
 use super::ExecutionService;

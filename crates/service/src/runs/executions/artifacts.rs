@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange, ArtifactReadError};
+use escapement_base::identifier::{ExecutionId, NodeId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, NodeId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::record::Hash;
@@ -332,7 +332,7 @@ async fn read_with_retries<F: Future<Output = Result<Vec<u8>, ArtifactReadError>
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::{TaskId, TenantId};
+    use escapement_base::identifier::{TaskId, TenantId};
     use futures::future::{Ready, ready};
 
     use super::*;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 pub use escapement_audit::bulk_operation::filter_data;
+use escapement_base::codec::Since;
+use escapement_base::identifier::CommandId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::CommandId;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::bulk_operation::{
     BatchOutcome, BulkAction, BulkEvent, BulkOperation, BulkRequest,
 };

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::COMMAND_BYTES_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::limits::COMMAND_BYTES_MAX;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec;
 use escapement_domain::executions::bulk_operation::{
     BATCH_MAX, BulkAction, BulkOperation, BulkRequest, BulkStep, Refusal,
 };

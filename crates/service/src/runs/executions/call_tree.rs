@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::workflows::approval::{CALL_TREE_ENTRIES_MAX, StepPath};
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::template::first_line;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::template::first_line;
 use escapement_domain::executions::error_line::ErrorLine;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::executions::progress;
@@ -15,8 +15,8 @@ use escapement_domain::executions::state::{CancelCause, Occurrence, Status};
 use escapement_domain::messages::event::{GiveUpCause, SkipReason};
 use escapement_domain::workflows::Workspace;
 use escapement_domain::workflows::{Plan, item_label};
-use futures::{FutureExt as _, StreamExt as _};
 use escapement_history::projection::Reason;
+use futures::{FutureExt as _, StreamExt as _};
 
 use super::ExecutionService;
 use super::service::LogQuery;

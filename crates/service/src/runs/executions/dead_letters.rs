@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::ExecutionId;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{ExecutionSelection, Idempotency, Request};

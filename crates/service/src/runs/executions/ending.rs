@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::timestamp::Span;
 
 use super::ExecutionService;
 use crate::context::caller::Caller;

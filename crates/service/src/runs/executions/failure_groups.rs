@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::cause::{Cause, pattern_of};
 use escapement_domain::executions::filter::ExecutionFilter;
-use escapement_security::Permission;
 use escapement_history::projection::CauseCount;
+use escapement_security::Permission;
 
 use super::ExecutionService;
 use super::causes::OutputTail;

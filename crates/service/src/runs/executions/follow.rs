@@ -8,8 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use escapement_base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_domain::executions::state::Status;
 use escapement_domain::tenants::shard::ShardRejection;
 use futures::StreamExt as _;

@@ -3,9 +3,9 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_security::Permission;
 
 use super::ExecutionService;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::identifier::ExecutionId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::messages::command::Request;
 use escapement_domain::starts::{REASON_BYTES_MAX, StartRequest};
 use escapement_formats::json::{read, request_body};

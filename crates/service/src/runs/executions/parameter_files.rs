@@ -1,7 +1,7 @@
 //! Finds the files of an attempt's parameters: uploads, and the artifacts of its callers and predecessors.
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::json::Json;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::json::Json;
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::parameter_kinds::{

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_security::Permission;
 

@@ -5,13 +5,13 @@
 
 use std::num::NonZeroU64;
 
+use escapement_base::identifier::ExecutionId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::filter::ExecutionFilter;
 use escapement_domain::executions::state::Status;
-use escapement_security::Permission;
 use escapement_history::projection::{Match, Matches, SearchStep};
+use escapement_security::Permission;
 
 use super::ExecutionService;
 use crate::Service;

@@ -2,8 +2,8 @@
 //!
 //! It reads the event log, which outlasts executions and shows whether it is complete. An index would cost every start a write.
 
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::response::Accepted;
 use escapement_security::Permission;

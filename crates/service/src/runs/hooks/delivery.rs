@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, TenantId};
+use escapement_base::json::Json;
+use escapement_base::limits::EVENT_PAYLOAD_BYTES_MAX;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{CommandId, TenantId};
-use escapement_domain::base::json::Json;
-use escapement_domain::base::limits::EVENT_PAYLOAD_BYTES_MAX;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::messages::response::Rejection;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use escapement_domain::base::braces;
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::limits::{EVENT_NAME_BYTES_MAX, POINTER_BYTES_MAX};
+use escapement_base::braces;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::limits::{EVENT_NAME_BYTES_MAX, POINTER_BYTES_MAX};
 use escapement_domain::starts::hook::Verification;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use escapement_security::secrets_named;
@@ -107,7 +107,7 @@ pub fn hook(node: Node<'_>) -> Result<HookDefinition, Vec<ValidationError>> {
 
 fn sender(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
     let pointer = field.line(POINTER_BYTES_MAX, errors)?;
-    if escapement_domain::base::json::steps(&pointer).is_none() {
+    if escapement_base::json::steps(&pointer).is_none() {
         errors.add(&field.pointer, "expected a JSON Pointer into the body, such as `/sender/login`");
     }
     Some(pointer)

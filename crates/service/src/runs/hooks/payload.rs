@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::json::{Json, steps};
-use escapement_domain::expression::Expression;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::json::{Json, steps};
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::workflows::Axis;
+use escapement_expression::Expression;
 use escapement_formats::json::escaped;
+use escapement_schedule::trigger::Trigger;
 
 /// The pointers into the payload that a task's filter compares.
 pub(super) fn filter_pointers(definition: &Definition) -> Vec<String> {
@@ -99,7 +99,7 @@ fn select(value: &Json, paths: &[&[String]]) -> Json {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::encoding::codec::Since;
+    use escapement_base::codec::Since;
     use escapement_domain::tasks::action::Action;
     use escapement_domain::tasks::parameters::Parameter;
     use escapement_domain::workflows::{Approval, Step, StepWork};

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::json::Json;
+use escapement_base::json::Json;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::starts::hook::{Hook, Verification};
 use escapement_formats::json;
@@ -158,7 +158,7 @@ fn body_of(request: WebhookRequest<'_>) -> Result<Json, DeliveryError> {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::encoding::codec::Since;
+    use escapement_base::codec::Since;
 
     use super::*;
 

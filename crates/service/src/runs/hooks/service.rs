@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
 use escapement_boxed::boxed;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::record::Hash;
 use escapement_domain::messages::response::Rejection;

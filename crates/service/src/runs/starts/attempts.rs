@@ -9,7 +9,7 @@ use escapement_actors::ports::{
     AttemptEnd, AttemptFailure, AttemptOrder, Executor, Executors, Finished, OutputChunk, OutputSink,
     OutputStream,
 };
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::dependencies::rules::chains::AttemptValues;
 use escapement_domain::executions::failure::{Failure, FailureClass};
 use escapement_domain::executions::state::Execution;

@@ -8,8 +8,8 @@ use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 
 use escapement_actors::ports::ArtifactReadError;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;

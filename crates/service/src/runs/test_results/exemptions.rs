@@ -1,9 +1,9 @@
 //! Quarantines cases, and excludes runs from flakiness. Both need the right to operate the task.
 
 use escapement_actors::intent::Intent;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::executions::test_exemption::{Exemption, ExemptionChange, Exemptions, Target};
 use escapement_domain::tasks::action::Action;

@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_domain::workflows::split::without_shard;
 use escapement_executor::junit::{CaseCounts, CaseStatus};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::ArtifactReadError;
+use escapement_base::identifier::ExecutionId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::executions::test_history::has_results;
 use escapement_domain::workflows::split::receipt;

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::state::{Execution, Occurrence, Status};
 use escapement_domain::messages::record::Hash;
 use escapement_domain::state::ClusterState;
@@ -91,7 +91,8 @@ impl<'a> TestResultService<'a> {
         let mut rows = Vec::new();
         if let Occurrence::Step { run, round, step, item, since } = row.occurrence {
             for round in 1..round {
-                let id = Occurrence::Step { run, round, step, item, since }.execution_id(row.task, row.scheduled_at);
+                let id = Occurrence::Step { run, round, step, item, since }
+                    .execution_id(row.task, row.scheduled_at);
                 let earlier = self.deps.read_models.execution(row.tenant, id)?;
                 rows.extend(earlier.filter(|it| it.matrix_text() == row.matrix_text()));
             }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Status;
 use escapement_domain::executions::test_history::{TestHistoryHead, TestRecordPart};
 use escapement_domain::messages::command::Request;

@@ -1,8 +1,8 @@
 //! What a reader must know besides the counts of a run: a manual retry, missing cases, an exclusion and quarantines.
 
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::test_exemption::Exemptions;
 
 use super::history::{Case, History};

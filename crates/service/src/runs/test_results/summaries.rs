@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_executor::junit::{CaseCounts, CaseStatus};
 
 use super::remarks::{NAMED_CASES_MAX, listed, up_to};

@@ -6,8 +6,8 @@ mod nights;
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::artifact::Artifact;
 use escapement_domain::executions::state::Status;
 use escapement_domain::executions::test_history::RESULTS_PATH;

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
 use escapement_domain::executions::test_exemption::Exemptions;
 use escapement_executor::junit::{CaseCounts, CaseStatus};

@@ -1,6 +1,6 @@
 //! Validates decisions on approvals.
 
-use escapement_domain::base::limits::{APPROVAL_COMMENT_BYTES_MAX, PARAMETERS_MAX};
+use escapement_base::limits::{APPROVAL_COMMENT_BYTES_MAX, PARAMETERS_MAX};
 use escapement_domain::messages::record::Hash;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, raw, read, request_body};
 use serde_json::value::RawValue;

@@ -9,12 +9,12 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::json::Json;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::{Execution, Occurrence};
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::record::Hash;

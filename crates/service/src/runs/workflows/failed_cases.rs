@@ -1,8 +1,8 @@
 //! Retries that repeat only the test cases that failed. They are the retry items of each execution.
 
+use escapement_base::codec;
+use escapement_base::identifier::ExecutionId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::encoding::codec;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::Reopening;
 use escapement_domain::messages::response::Rejection;

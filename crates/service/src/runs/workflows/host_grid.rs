@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::SharedSort as _;
+use escapement_base::collecting::SharedSort as _;
 use escapement_domain::executions::state::Status;
 use escapement_domain::workflows::Plan;
 

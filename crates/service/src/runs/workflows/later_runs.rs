@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_domain::workflows::{KeptStep, Plan, PlannedStep, RetryFrom, When};
 

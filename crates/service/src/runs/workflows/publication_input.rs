@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::json::Json;
-use escapement_domain::base::limits::{EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX};
+use escapement_base::json::Json;
+use escapement_base::limits::{EVENT_NAME_BYTES_MAX, EVENT_PAYLOAD_BYTES_MAX};
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors, read, request_body};
 use utoipa::ToSchema;
 

@@ -2,11 +2,11 @@
 //! executions.
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use escapement_base::json::Json;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
-use escapement_domain::base::json::Json;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::{Event, GiveUpCause};
@@ -14,8 +14,8 @@ use escapement_domain::messages::response::Accepted;
 use escapement_domain::starts::rules::causes::event_document;
 use escapement_domain::starts::{Unstarted, UnstartedCause};
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_security::Permission;
 use escapement_history::projection::Reason;
+use escapement_security::Permission;
 
 use super::WorkflowService;
 use super::publication_input::Publication;

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::template::value_references;
+use escapement_base::template::value_references;
 use escapement_domain::executions::state::Status;
-use escapement_domain::expression::Expression;
 use escapement_domain::messages::event::SkipReason;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::workflows::{Axis, Plan, PlannedStep, RetryFrom};
+use escapement_expression::Expression;
 
 use super::WorkflowService;
 use super::steps::WorkflowStep;

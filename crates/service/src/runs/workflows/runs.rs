@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_base::identifier::{ExecutionId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::dependencies::rules::chains::{StepOutcome, tasks_document};
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::messages::command::{RecalledRun, RecalledSkip, RecalledStep, Reopening, Request};
@@ -15,7 +15,7 @@ use escapement_domain::messages::response::Rejection;
 use escapement_domain::starts::StartSource;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::scheduling_rules::After;
-use escapement_domain::tasks::trigger::AfterCondition;
+use escapement_schedule::trigger::AfterCondition;
 use escapement_security::Permission;
 
 use super::WorkflowService;

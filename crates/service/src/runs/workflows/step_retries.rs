@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::{COMMAND_BYTES_MAX, NAME_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::limits::{COMMAND_BYTES_MAX, NAME_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::{self, Since};
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::messages::command::{Reopening, Request};

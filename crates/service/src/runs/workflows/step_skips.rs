@@ -1,11 +1,11 @@
 //! Lets a run go on without a step that has failed, or that waits.
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::NAME_BYTES_MAX;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::limits::NAME_BYTES_MAX;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{Reopening, Request};
 use escapement_domain::messages::response::Rejection;

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::json::Json;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::json::Json;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::messages::event::SkipReason;
 use escapement_domain::tasks::sealed::Sealed;

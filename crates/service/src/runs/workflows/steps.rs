@@ -6,18 +6,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::json::{Alteration, Json};
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::json::{Alteration, Json};
 use escapement_domain::executions::inputs::ExecutionInputs;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::event::{Event, SkipReason};
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::workflows::{Plan, PlannedStep, WorkflowEvent, result_of_steps};
-use escapement_security::Permission;
 use escapement_history::projection::Reason;
+use escapement_security::Permission;
 
 use super::WorkflowService;
 use super::runs::{RunStatus, RunView};

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::workflows::{KeptStep, Plan};
 

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use escapement_domain::base::collecting::{CollectTree as _, SharedSort as _};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::collecting::{CollectTree as _, SharedSort as _};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::{Occurrence, Status};
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::monitoring::ledger::{Counts, Day, Entry, Verdict};

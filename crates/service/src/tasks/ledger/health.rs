@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
 use escapement_domain::monitoring::ledger::{LeftOut, Place, Standing};
 use escapement_security::Permission;
 

@@ -1,12 +1,12 @@
 //! Closes a failed or missing occurrence, or a task's failed last run.
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::dependencies::by_date::DateRequest;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::monitoring::ledger::{Entry, REASON_BYTES_MAX, Resolution, Verdict};
 use escapement_domain::state::ClusterState;

@@ -1,11 +1,11 @@
 //! Backfills: running the occurrences of a past time range with limited concurrency.
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, TaskId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{CommandId, TaskId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::Accepted;
 use escapement_domain::monitoring::ledger::Day;

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
-use escapement_domain::schedule::calendar as domain;
-use escapement_domain::schedule::calendar::{Calendar, DatedWindow, Days, NamedDays, Window};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::limits::{CALENDAR_DAYS_MAX, CALENDAR_WINDOWS_MAX};
 use escapement_formats::json::{
     Encode, Field, Node, ValidationError, ValidationErrors, read, request_body, shown,
 };
+use escapement_schedule::calendar as domain;
+use escapement_schedule::calendar::{Calendar, DatedWindow, Days, NamedDays, Window};
 use escapement_task_files::tasks::{check_name, description};
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::messages::command::{OccurrenceOverride, Request};
 use escapement_domain::messages::response::Accepted;
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::plan::Timetable;
 use escapement_domain::tasks::rules::calendars::StoredCalendar;
 use escapement_domain::tasks::scheduling_rules::Timing;
 use escapement_domain::tasks::state::Task;
+use escapement_schedule::CalendarState;
+use escapement_schedule::calendar::Calendar;
 use escapement_security::Permission;
-use escapement_domain::schedule::CalendarState;
 
 use super::ScheduleService;
 use super::calendar_input::calendar_name;

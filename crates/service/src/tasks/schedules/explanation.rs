@@ -12,20 +12,20 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_audit::fires::{Fire, FireReconciler, InitialTaskState, Range};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::monitor::MonitorEvent;
-use escapement_domain::schedule::{BusinessClock, DisplayedInstant, LocalClock};
 use escapement_domain::tasks::change::ChangeEvent;
 use escapement_domain::tasks::coming::Fires;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::state::{Override, Phase, Task};
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
+use escapement_schedule::{BusinessClock, DisplayedInstant, LocalClock};
 use escapement_security::Permission;
 
 use super::ScheduleService;

@@ -18,15 +18,15 @@ use std::sync::Arc;
 use escapement_audit::fires::{
     Fire, FireReconciler, Range, ReconciledTimers, ReconciliationError, Seed, Totals,
 };
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::record::Record;
 use escapement_domain::tasks::state::Stream;
 use escapement_domain::tenants::shard::original_of;
-use parking_lot::Mutex;
 use escapement_history::event_log::PruneGuard;
 use escapement_history::persistence::Failure;
+use parking_lot::Mutex;
 
 pub(super) use self::from_state::calendars_unchanged_since;
 use self::timers::{BasesWithoutTimers, TIMERS_MAX};

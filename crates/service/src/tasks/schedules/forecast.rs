@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency;
+use escapement_base::identifier::TenantId;
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::base::timestamp::Span;
 use escapement_domain::state::slots::Slots;
 use escapement_domain::tasks::forecast::{Forecast, Peak, Steps};
 use escapement_domain::tasks::rules::calendars::Calendars;

@@ -1,7 +1,7 @@
 //! Validates pauses, changes of single upcoming occurrences, and backfills.
 
-use escapement_domain::base::limits::BACKFILL_CONCURRENCY_MAX;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::limits::BACKFILL_CONCURRENCY_MAX;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::tasks::state::PauseTerms;

@@ -1,9 +1,9 @@
 //! Manually skips or moves single upcoming occurrences.
 
 use escapement_actors::intent::Intent;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::command::{OccurrenceOverride, Request};
 use escapement_domain::tasks::state::Override;
 use escapement_security::Permission;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
 use escapement_actors::local_replica::LocalReplica;
+use escapement_base::codec::Since;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::{Accepted, Rejection};
 use escapement_domain::tasks::sealed::Sealed;

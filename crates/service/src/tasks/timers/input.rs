@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::limits::SPAN_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::limits::SPAN_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::tasks::parameters::Parameter;
 use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::timers::{DueTime, KEY_BYTES_MAX, NewTimer};

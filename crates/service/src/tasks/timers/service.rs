@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::COMMAND_BYTES_MAX;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::COMMAND_BYTES_MAX;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::{Idempotency, Request};
 use escapement_domain::messages::response::{Accepted, Rejection};
 use escapement_domain::starts::StartSource;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_security::Permission;
 
 use super::TimerService;

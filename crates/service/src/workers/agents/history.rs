@@ -2,8 +2,8 @@
 //!
 //! No index has hosts, so a request searches a bounded part of the tenant's history and returns where it stopped.
 
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_security::Permission;
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::limits::{AGENT_NAME_BYTES_MAX, AGENTS_MAX};
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::limits::{AGENT_NAME_BYTES_MAX, AGENTS_MAX};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::hosts::{AgentRejection, Labels, is_node_host};
 use escapement_domain::tasks::state::PauseTerms;
 use escapement_formats::json::{Field, Node, Shape, ValidationError, ValidationErrors, read, request_body};

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::hosts::{
     Agent, AgentRejection, AgentRequest, Labels, agent_id, is_node_host, node_host,
 };

@@ -7,9 +7,9 @@ use std::time::Duration;
 use escapement_actors::host_samples::{
     HostSample, PROGRAMS_MAX, ProgramSample, SAMPLE_INTERVAL, SampleQuery,
 };
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TenantId;
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TenantId;
 use escapement_domain::hosts::{AgentId, agent_id, node_host};
 use escapement_domain::tasks::scheduling_rules::Requirement;
 

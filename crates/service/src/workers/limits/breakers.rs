@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
 use escapement_domain::messages::command::Request;
 use escapement_domain::placement::{Breaker, BreakerState};
 use escapement_domain::state::ClusterState;

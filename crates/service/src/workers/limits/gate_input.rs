@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::limits::{CAPACITY_MAX, LABEL_BYTES_MAX, PRIORITY_MAX, WORKER_NAME_BYTES_MAX};
-use escapement_domain::base::rate::Rate;
+use escapement_base::limits::{CAPACITY_MAX, LABEL_BYTES_MAX, PRIORITY_MAX, WORKER_NAME_BYTES_MAX};
+use escapement_base::rate::Rate;
 use escapement_domain::placement::ConcurrencyLimit;
 use escapement_domain::tasks::claims;
 use escapement_formats::json::{

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::rate::Rate;
+use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, TaskId, TenantId};
-use escapement_domain::base::rate::Rate;
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::messages::response::{Accepted, Rejection};
 use escapement_domain::placement::{ConcurrencyLimit, LimitState};

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{NodeId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{NodeId, TenantId};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::memory::{MemoryLimits, MemoryRequest, MemorySettings, MemoryUsage};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::limits::{CAPACITY_MAX, NAME_BYTES_MAX, POOL_MEMBERS_MAX};
 use escapement_boxed::boxed;
-use escapement_domain::base::limits::{CAPACITY_MAX, NAME_BYTES_MAX, POOL_MEMBERS_MAX};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::placement::ConcurrencyLimit;
 use escapement_domain::starts::run_values::member_variable;

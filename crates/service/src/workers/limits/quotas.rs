@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TenantId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TenantId;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::messages::command::Request;
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tenants::quota::{Quota, QuotaRequest};

@@ -10,9 +10,9 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use escapement_security::DataKeys;
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, ArtifactKey, ArtifactRange};
 use escapement_history::ports::Cipher as _;
+use escapement_security::DataKeys;
 
 use super::{FOLDER, Index, Inner, read_part, remove_if_present, segment_file, stem};
 

@@ -1,8 +1,8 @@
 //! Tests of stored artifacts, on real files.
 
-use escapement_security::testing::{Counting, vault};
 use escapement_actors::ports::{ARTIFACT_CHUNK_BYTES, UnlimitedDisk};
 use escapement_history::ports::Cipher as _;
+use escapement_security::testing::{Counting, vault};
 
 use super::*;
 use crate::keys_of_node;

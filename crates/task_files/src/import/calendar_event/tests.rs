@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use escapement_domain::tasks::trigger::{Fold, Gap};
+use escapement_schedule::trigger::{Fold, Gap};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Converts a CronJob's Pod template to a container action that runs as a Job.
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 use serde_json::{Map, Value, json};
 
 use super::container::pull_policy;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::limits::DEFINITION_BYTES_MAX;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::limits::DEFINITION_BYTES_MAX;
 use escapement_formats::json::shown;
 use serde_json::{Map, Value, json};
 

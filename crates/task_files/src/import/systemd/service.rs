@@ -1,7 +1,7 @@
 //! Converts the `[Service]` section to a process action and a timeout.
 
-use escapement_domain::base::limits::TIMEOUT_MAX;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::limits::TIMEOUT_MAX;
+use escapement_base::timestamp::Span;
 use escapement_executor::ProgramUser;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! The syntax of unit files: lines, quoted words, booleans and time spans (systemd.syntax(7), systemd.time(7)).
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 
 /// The characters that separate words.
 const WHITESPACE: [char; 4] = [' ', '\t', '\n', '\r'];

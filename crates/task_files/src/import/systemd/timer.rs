@@ -1,8 +1,8 @@
 //! Converts the `[Timer]` section: triggers, jitter, and the policies for missed and overlapping runs.
 
-use escapement_domain::base::collecting::SharedSort as _;
-use escapement_domain::base::limits::{INTERVAL_MIN, SPAN_MAX};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::limits::{INTERVAL_MIN, SPAN_MAX};
+use escapement_base::timestamp::Span;
 use serde_json::{Value, json};
 
 use super::settings::{Setting, Settings};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::braces;
+use escapement_base::braces;
 
 use super::is_code_variable;
 use super::programs::{Program, ProgramKind, lists, name_of};

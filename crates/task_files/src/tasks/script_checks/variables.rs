@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::limits::NAME_BYTES_MAX;
+use escapement_base::limits::NAME_BYTES_MAX;
 use escapement_domain::starts::run_values;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::script::Script;

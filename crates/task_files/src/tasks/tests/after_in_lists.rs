@@ -1,6 +1,6 @@
 //! An `after` in a list of triggers.
 
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::identifier::TaskId;
 use escapement_domain::tasks::definition::Overlap;
 use escapement_domain::tasks::scheduling_rules::SchedulingRules;
 

@@ -1,6 +1,6 @@
 //! The steps that a host runs itself.
 
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
 use escapement_security::masking::masked_values;
 
 use super::*;

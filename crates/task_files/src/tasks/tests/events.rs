@@ -1,6 +1,6 @@
 //! Event triggers and inputs.
 
-use escapement_domain::tasks::trigger::Trigger;
+use escapement_schedule::trigger::Trigger;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! The run limit of a monitor.
 
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_domain::monitoring::monitor::MonitorSettings;
 
 use super::*;

@@ -144,7 +144,7 @@ fn a_previous_result_needs_a_default_a_step_and_runs_that_do_not_overlap() {
     let mut task = with("/parameters", json!({ "since": { "from": "/previous/result/last" } }));
     refused(&task, "/parameters/since", "`default`");
     task["parameters"]["since"]["default"] = 0.into();
-    assert_eq!(escapement_domain::encoding::codec::encode(&accepted(&task))[0], 24);
+    assert_eq!(escapement_base::codec::encode(&accepted(&task))[0], 24);
 
     for (field, value, pointer) in [
         ("overlap", json!("allow"), "/overlap"),

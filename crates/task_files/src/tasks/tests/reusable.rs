@@ -1,6 +1,6 @@
 //! `uses` and `with`, and the other fields that reusable steps need: `path`, `base_url`, files and secret parameters.
 
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
 
 use super::compiler::{definition, pointers};
 use super::*;

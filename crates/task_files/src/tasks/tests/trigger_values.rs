@@ -1,6 +1,6 @@
 //! Lists of schedules and events, and the values that triggers give.
 
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
 
 use super::*;
 

@@ -4,10 +4,11 @@
 //! date, and proposes [`DateRequest::Pass`](crate::dependencies::by_date::DateRequest::Pass). Only [`ClusterState::is_passable`] reads no
 //! time zone data.
 
+use escapement_base::day::Day;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
+
 use super::Question;
-use crate::base::day::Day;
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
 use crate::dependencies::by_date::{AwaitedDate, DateNeed, KEPT_DAYS, PassableDate};
 use crate::encoding::capability::Capability;
 use crate::executions::state::Execution;

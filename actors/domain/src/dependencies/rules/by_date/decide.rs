@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use escapement_base::day::Day;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::json::{Json, quoted};
+
 use super::Offer;
-use crate::base::day::Day;
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::json::{Json, quoted};
 use crate::dependencies::by_date::{
     AwaitedDate, DateEvent, DateRequest, PLANS_PER_COMMAND_MAX, RECALLED_MAX,
 };

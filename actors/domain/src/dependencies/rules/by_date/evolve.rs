@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::day::Day;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+
 use super::{Offer, PendingRerun, Question, TaskDay, TaskKey};
-use crate::base::collecting::CollectTree as _;
-use crate::base::day::Day;
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
 use crate::dependencies::by_date::{Answer, DateEvent, is_forgotten, unstarted_join};
 use crate::dependencies::rules::chains::StepOutcome;
 use crate::encoding::capability::Capability;

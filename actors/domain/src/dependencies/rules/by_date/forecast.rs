@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::day::Day;
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
+use escapement_base::day::Day;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
+
 use crate::dependencies::by_date::{DateNeed, PLANS_PER_COMMAND_MAX, Risk, unstarted_join};
 use crate::executions::state::{Execution, Occurrence, Stage, Status};
 use crate::monitoring::deadline::Deadline;
@@ -320,7 +321,7 @@ impl ClusterState {
             task.rules.deadline.as_ref().filter(|rule| matches!(rule.deadline, Deadline::TimeOfDay(_)))?;
         let root = self.task(task.tenant, self.chains.graph().root(task.tenant, task.id))?;
         let runs_on_success =
-            task.rules.after.as_ref()?.condition != crate::tasks::trigger::AfterCondition::AnyFailed;
+            task.rules.after.as_ref()?.condition != escapement_schedule::trigger::AfterCondition::AnyFailed;
         if root.id == task.id || !runs_on_success || task.paused.is_some() {
             return None;
         }

@@ -19,17 +19,18 @@ mod reruns;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::day::Day;
+use escapement_base::footprint;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::chains::StepOutcome;
-use crate::base::day::Day;
-use crate::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::executions::state::Occurrence;
 use crate::starts::counting::{RunDates, RunRole};
 use crate::state::ClusterState;
-use crate::state::footprint::{Counted, account, footprint};
+use crate::state::footprint::{Counted, account};
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::Task;
 use crate::tenants::rules::shards::Transfer;

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use escapement_base::day::Day;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::BusinessClock;
+
 use super::Question;
-use crate::base::day::Day;
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::timestamp::Timestamp;
 use crate::dependencies::by_date::{Answer, DatePlan, PLANS_PER_COMMAND_MAX};
 use crate::dependencies::rules::chains::position;
 use crate::executions::state::{Execution, Occurrence};
 use crate::monitoring::deadline::DeadlineRule;
-use crate::schedule::BusinessClock;
 use crate::starts::rules::business_dates::dated_time;
 use crate::state::ClusterState;
 use crate::tasks::plan::Timetable;

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::day::Day;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+
 use super::{Question, TaskKey};
-use crate::base::collecting::CollectTree as _;
-use crate::base::day::Day;
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
 use crate::dependencies::by_date::{
     DateEvent, RERUN_TASKS_MAX, Rerun, RerunEntry, RerunRejection, RerunStart, is_forgotten,
 };

@@ -1,7 +1,8 @@
 //! Evaluates a step's condition on the outcomes of the steps that it waits for.
 
+use escapement_schedule::trigger::AfterCondition;
+
 use crate::executions::state::Status;
-use crate::tasks::trigger::AfterCondition;
 
 /// Why a condition cannot be met.
 pub(crate) enum Unmet<Step> {

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
+use escapement_base::identifier::{TaskId, TenantId};
+
 use super::runs::DueStep;
-use crate::base::identifier::{TaskId, TenantId};
 use crate::executions::state::Occurrence;
 use crate::state::assertions::Asserted as _;
 use crate::state::footprint::{Counted, account};

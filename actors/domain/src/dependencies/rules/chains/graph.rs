@@ -5,10 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::limits::{AWAITED_PER_TASK_MAX, CHAIN_DEPTH_MAX, CHAIN_TASKS_MAX, SUCCESSORS_PER_TASK_MAX};
+use escapement_base::footprint;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::{
+    AWAITED_PER_TASK_MAX, CHAIN_DEPTH_MAX, CHAIN_TASKS_MAX, SUCCESSORS_PER_TASK_MAX,
+};
+
 use crate::messages::response::Rejection;
-use crate::state::footprint::{Counted, account, footprint};
+use crate::state::footprint::{Counted, account};
 use crate::tasks::scheduling_rules::After;
 
 type Key = (TenantId, TaskId);

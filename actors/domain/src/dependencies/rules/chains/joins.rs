@@ -4,14 +4,15 @@
 //! schedule comes round first, the old outcomes must go. Otherwise the next success would be paired with them,
 //! and every later one with the previous period's.
 
-use crate::base::identifier::{TaskId, TenantId};
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_schedule::trigger::AfterCondition;
+
 use crate::dependencies::by_date::{RERUN_TASKS_MAX, RerunEntry};
 use crate::executions::state::{Occurrence, Status};
 use crate::messages::event::RunOrigin;
 use crate::state::ClusterState;
 use crate::state::assertions::Asserted as _;
 use crate::tasks::state::{Phase, Task};
-use crate::tasks::trigger::AfterCondition;
 
 impl ClusterState {
     /// The tasks that the successes of a [rerun](Self::rerun_list) start besides: joins by order, tasks with `after` in a

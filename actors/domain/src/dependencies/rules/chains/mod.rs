@@ -26,10 +26,13 @@ pub use crate::workflows::rules::{AttemptValues, WorkflowRun};
 pub use graph::Graph;
 pub use runs::{Run, StepOutcome};
 
-use crate::base::collecting::CollectTree as _;
-use crate::base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use due::DueSteps;
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
+use runs::{DueStep, EndRecord};
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Occurrence, Status};
 use crate::messages::event::{RunEvent, RunOrigin};
 use crate::messages::record::Record;
@@ -40,8 +43,6 @@ use crate::tasks::scheduling_rules::SchedulingRules;
 use crate::tasks::sealed::Sealed;
 use crate::tasks::state::Task;
 use crate::tenants::rules::shards::Transfer;
-use due::DueSteps;
-use runs::{DueStep, EndRecord};
 
 /// All chains and their open runs.
 #[derive(Clone, Debug, Default)]

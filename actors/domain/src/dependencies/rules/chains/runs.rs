@@ -3,23 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::footprint;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::planted::Bug;
+use escapement_schedule::trigger::AfterCondition;
 use serde::{Deserialize, Serialize};
 
 use super::Chains;
 use super::condition::{Unmet, verdict};
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::planted::Bug;
-use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Occurrence, Status};
 use crate::messages::event::{EndedStep, RunEvent, RunOrigin, SkipReason};
 use crate::starts::counting::{Predecessor, RunRole};
 use crate::starts::rules::business_dates::dated_time;
 use crate::state::accounts::{RUN_BYTES, VALUE_BYTES, size_of_value};
 use crate::state::assertions::Asserted as _;
-use crate::state::footprint::{Tally, footprint};
+use crate::state::footprint::Tally;
 use crate::tasks::scheduling_rules::After;
 use crate::tasks::sealed::Sealed;
-use crate::tasks::trigger::AfterCondition;
 
 /// A run with open or undecided steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

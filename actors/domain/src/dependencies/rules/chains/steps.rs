@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::limits::{CHAIN_TASKS_MAX, RETRIED_DEFINITIONS_BYTES_MAX};
+
 use super::Chains;
 use super::due::StepKey;
-use crate::base::collecting::CollectTree as _;
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::limits::{CHAIN_TASKS_MAX, RETRIED_DEFINITIONS_BYTES_MAX};
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::decide as execution_rules;
 use crate::executions::rules::commands::require_uncalled;
 use crate::executions::state::{CancelCause, Execution, Occurrence, Status};

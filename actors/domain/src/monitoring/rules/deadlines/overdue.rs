@@ -1,6 +1,7 @@
 //! Whether an open run has missed its deadline, or is expected to. Only for readers, because it reads time zone data.
 
-use crate::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
+
 use crate::executions::state::{Execution, Occurrence};
 use crate::monitoring::deadline::{Deadline, Progress};
 use crate::state::ClusterState;

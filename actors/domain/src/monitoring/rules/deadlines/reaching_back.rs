@@ -3,9 +3,10 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
+
 use super::{Deadlines, TaskKey};
-use crate::base::identifier::ExecutionId;
-use crate::base::timestamp::Timestamp;
 use crate::dependencies::by_date::{Risk, unstarted_join};
 use crate::monitoring::deadline::{Progress, Watch};
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::{CancelCause, Execution, Holder, Occurrence, Stage};
 use crate::messages::event::{Event, GiveUpCause, SkipReason};
 use crate::monitoring::monitor::{

@@ -3,10 +3,10 @@
 //! A key is derived from the signing key, and only its digest is stored. It therefore stays valid when the
 //! signing key changes, and neither a backup nor the event log reveals it.
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::encoding::codec::Since;
 use crate::messages::event::Event;
 use crate::messages::response::{Accepted, Rejection};
 use crate::monitoring::monitor::{KEY_DIGESTS_MAX, KeyDigest, MonitorEvent};

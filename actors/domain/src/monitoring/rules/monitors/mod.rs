@@ -13,8 +13,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use self::keys::PingKeys;
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::{Span, Timestamp};
+
 use crate::encoding::capability::Capability;
 use crate::executions::state::{Execution, Status};
 use crate::messages::event::Event;

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Span;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Span;
+
 use crate::executions::failure::FailureClass;
 use crate::executions::state::{Holder, Occurrence, Stage};
 use crate::messages::event::{AttemptEnded, Event, GiveUpCause};

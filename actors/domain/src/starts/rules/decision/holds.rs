@@ -7,23 +7,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+use escapement_schedule::CalendarState;
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::{ExecutionId, TaskId, TenantId};
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
 use crate::executions::state::Execution;
 use crate::messages::event::{Event, PauseCause};
 use crate::messages::response::{Accepted, Rejection};
+use crate::starts::{Hold, StartEvent};
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
 use crate::state::footprint::account;
 use crate::tasks::state::{PauseTerms, Phase, Task};
 use crate::tenants::rules::shards::Transfer;
 use crate::timers::rules::TaskKey;
-use crate::schedule::CalendarState;
-use crate::starts::{Hold, StartEvent};
 
 /// The executions after which a record leaves the rest of a review to the next.
 const REVIEWED_PER_RECORD: usize = 2_048;

@@ -5,7 +5,8 @@
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use crate::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
+
 use crate::executions::state::{Execution, Stage};
 use crate::messages::event::ReleaseCause;
 use crate::state::ClusterState;

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
+use escapement_base::limits::{PRIORITY_MAX, STARTS_PER_COMMAND_MAX};
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
+
 use super::Start;
-use crate::base::identifier::{CommandId, ExecutionId, TaskId};
-use crate::base::limits::{PRIORITY_MAX, STARTS_PER_COMMAND_MAX};
-use crate::base::planted::Bug;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Occurrence, Status};
 use crate::messages::command::OccurrenceOverride;
 use crate::messages::event::Event;

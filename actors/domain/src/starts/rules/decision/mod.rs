@@ -17,9 +17,10 @@ use std::sync::Arc;
 
 pub(crate) use self::holds::Holds;
 pub(crate) use self::keys::JobKeys;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::timestamp::Timestamp;
+
 use self::obstacles::Obstacle;
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::timestamp::Timestamp;
 use crate::encoding::capability::Capability;
 use crate::executions::inputs::{ExecutionInputs, StartOptions};
 use crate::executions::state::{Execution, Occurrence, Stage};
@@ -34,7 +35,7 @@ use crate::tasks::state::Task;
 #[cfg(test)]
 thread_local! {
     /// The open executions of a task with a backlog. A test cannot afford the real number.
-    pub(crate) static OPEN_MAX: std::cell::Cell<usize> = const { std::cell::Cell::new(crate::base::limits::JOBS_PER_TASK_MAX) };
+    pub(crate) static OPEN_MAX: std::cell::Cell<usize> = const { std::cell::Cell::new(escapement_base::limits::JOBS_PER_TASK_MAX) };
 }
 
 /// A request to open an execution.

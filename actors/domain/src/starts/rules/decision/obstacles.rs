@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
-use crate::base::timestamp::Timestamp;
+use escapement_base::codec::Since;
+use escapement_base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
+use escapement_base::timestamp::Timestamp;
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::messages::event::SkipReason;
 use crate::messages::response::Rejection;
 use crate::starts::{Effect, Rule, StartRejection, StartSource};
@@ -142,7 +143,7 @@ impl ClusterState {
 
         if uses_backlog {
             #[cfg(not(test))]
-            let limit = crate::base::limits::JOBS_PER_TASK_MAX;
+            let limit = escapement_base::limits::JOBS_PER_TASK_MAX;
             #[cfg(test)]
             let limit = super::OPEN_MAX.get();
             (self.open_count(task) + count > limit).then_some(Obstacle::Backlog { limit })

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
+use escapement_base::identifier::{CommandId, ExecutionId};
+use escapement_base::json::Json;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::Timestamp;
+
 use super::{Decision, Start};
-use crate::base::identifier::{CommandId, ExecutionId};
-use crate::base::json::Json;
-use crate::base::planted::Bug;
-use crate::base::timestamp::Timestamp;
 use crate::dependencies::rules::by_date::PendingRerun;
 use crate::dependencies::rules::chains::ended_without_worker;
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::failure::FailureClass;
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::{Execution, Occurrence, Stage};

@@ -5,10 +5,11 @@
 
 use std::cmp::Reverse;
 
+use escapement_base::identifier::ExecutionId;
+use escapement_base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
+use escapement_base::planted::Bug;
+
 use super::{Decision, Start};
-use crate::base::identifier::ExecutionId;
-use crate::base::limits::OPEN_EXECUTIONS_PER_TASK_MAX;
-use crate::base::planted::Bug;
 use crate::encoding::capability::Capability;
 use crate::executions::decide as execution_rules;
 use crate::executions::state::{CancelCause, Execution, Occurrence, Stage, Status};

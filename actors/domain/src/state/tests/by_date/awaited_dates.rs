@@ -1,7 +1,8 @@
 //! Waits for dates with several occurrences or none, waits for a previous date, and the results of workflows.
 
+use escapement_base::limits::RESULT_BYTES_MAX;
+
 use super::*;
-use crate::base::limits::RESULT_BYTES_MAX;
 
 impl World {
     /// Does what the leader does for the dates that only the ledger can judge.

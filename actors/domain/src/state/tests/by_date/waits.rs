@@ -1,8 +1,9 @@
 //! Steps that wait or poll.
 
+use escapement_expression::Expression;
+
 use super::*;
 use crate::executions::failure::FailureClass;
-use crate::expression::Expression;
 use crate::hosts::AgentRequest;
 use crate::hosts::instance::InstanceRequest;
 use crate::placement::ConcurrencyLimit;

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::*;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_cost::Generator;
+use escapement_expression::{EXPRESSION_PATHS_MAX, Expression};
+use escapement_schedule::trigger::{AfterCondition, Trigger};
 use serde::{Deserialize, Serialize};
 
-use crate::base::identifier::TaskId;
-use crate::base::limits::*;
-use crate::base::timestamp::{Span, Timestamp};
-use crate::encoding::codec::{self, Since};
-use crate::expression::{EXPRESSION_PATHS_MAX, Expression};
 use crate::hosts::{BatchSize, HostSelector, Hosts, IfOffline, Labels, RunOn};
 use crate::monitoring::deadline::Deadline;
 use crate::tasks::action::{Action, Completion, HttpAction, Operation, ProcessAction};
@@ -21,7 +22,7 @@ use crate::tasks::parameters::Parameter;
 use crate::tasks::retry_on::{Numbers, RetryOn};
 use crate::tasks::script::{InterpreterSource, Script};
 use crate::tasks::sealed::Sealed;
-use crate::tasks::trigger::{AfterCondition, Trigger, TriggerOptions};
+use crate::tasks::trigger_options::TriggerOptions;
 use crate::workflows::{
     Approval, AwaitedEvent, Axis, Call, CallAuthor, HostOrder, Poll, Step, StepWork, Wait, When, Workspace,
     WorkspaceUse,
@@ -184,7 +185,7 @@ impl Case {
                 triggers.extend((1..=SCHEDULES_MAX).map(|number| TriggerOptions {
                     filter: self.expression(&paths, number == SCHEDULES_MAX),
                     parameters: Some(Sealed::in_clear(r#"{"n0":1}"#.into())),
-                    dates: crate::schedule::DateRules { day_starts_at: 1, ..Default::default() },
+                    dates: escapement_schedule::DateRules { day_starts_at: 1, ..Default::default() },
                 }));
                 let event = Trigger::Event { name: "push".into(), filter: BTreeMap::new() };
                 Trigger::Schedules { schedules: vec![event; SCHEDULES_MAX], since: Since }
@@ -200,7 +201,7 @@ impl Case {
             }
         }
         definition.has_env = true;
-        definition.offsets = Some(crate::schedule::ZoneOffsets::default());
+        definition.offsets = Some(escapement_schedule::ZoneOffsets::default());
         definition.trigger_options = triggers;
         definition.reads_previous = reads_previous;
         definition.host_order = (self.items == Items::Rollout).then_some(HostOrder::ByHost);

@@ -1,11 +1,12 @@
 //! Entries with as many starts, grants and retries as their commands allow.
 
+use escapement_base::json::Tokens;
+use escapement_schedule::trigger::AfterCondition;
+
 use super::*;
-use crate::base::json::Tokens;
 use crate::hosts::{HostSelector, Hosts};
 use crate::messages::command::{RecalledRun, RecalledStep};
 use crate::tasks::parameters::Parameter;
-use crate::tasks::trigger::AfterCondition;
 
 /// The full commands of fires that fit into an entry.
 const COMMANDS: usize = 3;

@@ -4,16 +4,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use escapement_base::codec::{self, Since};
+use escapement_base::identifier::TaskId;
+use escapement_schedule::trigger::Trigger;
+
 use super::cases::Case;
-use crate::base::identifier::TaskId;
-use crate::encoding::codec::{self, Since};
 use crate::hosts::{HostSelector, Hosts};
 use crate::messages::record::Hash;
 use crate::state::tests::definition;
 use crate::tasks::action::ProgramSetup;
 use crate::tasks::definition::Definition;
 use crate::tasks::parameters::Parameter;
-use crate::tasks::trigger::{Trigger, TriggerOptions};
+use crate::tasks::trigger_options::TriggerOptions;
 use crate::workflows::{Approval, Call, Step, StepOptions, StepWork, Workspace};
 
 /// The digests of the values that each field has had.

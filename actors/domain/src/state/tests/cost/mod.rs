@@ -4,21 +4,21 @@ mod cases;
 mod counts;
 mod fields;
 
+use escapement_base::codec::Since;
+use escapement_base::limits::*;
 use escapement_cost::{Budget, Generator, check, check_steps, step};
+use escapement_expression::EXPRESSION_PATHS_MAX;
+use escapement_schedule::calendar::Calendar;
 
 use self::cases::{
     Case, Condition, Graph, Items, OTHER, Source, Start, Work, host_labels, names, with_settings,
 };
 use super::*;
-use crate::base::limits::*;
-use crate::encoding::codec::Since;
 use crate::executions::state::Occurrence;
-use crate::expression::EXPRESSION_PATHS_MAX;
 use crate::hosts::{AgentEnd, AgentReport, AgentRequest, AttemptUpdate, JoinToken, SCRIPTS_FACT};
 use crate::messages::command::Reopening;
 use crate::messages::record::Hash;
 use crate::placement::ConcurrencyLimit;
-use crate::schedule::calendar::Calendar;
 use crate::starts::hook::PAYLOAD_BYTES_MAX;
 use crate::starts::{NewJob, StartRequest};
 use crate::timers::{DueTime, NewTimer, TimerRequest};

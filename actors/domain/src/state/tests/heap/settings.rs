@@ -1,5 +1,7 @@
 //! The cases that fill the collections of settings, agents, monitors and incidents.
 
+use escapement_schedule::calendar::Calendar;
+
 use super::*;
 use crate::executions::test_exemption::{Exemption, ExemptionChange, Target};
 use crate::hosts::instance::{Instance, InstanceReport, InstanceRequest};
@@ -11,7 +13,6 @@ use crate::monitoring::incident::{
 use crate::monitoring::monitor::{self, MonitorRequest};
 use crate::monitoring::notification::NotificationRequest;
 use crate::placement::ConcurrencyLimit;
-use crate::schedule::calendar::Calendar;
 use crate::starts::hook::{Hook, HookCredentials, HookRequest, Verification};
 use crate::state::tests::agents::{named, on};
 use crate::state::tests::chains::manual;

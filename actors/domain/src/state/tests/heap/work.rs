@@ -1,8 +1,10 @@
 //! The cases that fill the collections of tasks, executions, runs and requests.
 
+use escapement_base::day::Day;
+use escapement_base::rate::Rate;
+use escapement_schedule::trigger::AfterCondition;
+
 use super::*;
-use crate::base::day::Day;
-use crate::base::rate::Rate;
 use crate::dependencies::by_date::DateRequest;
 use crate::executions::bulk_operation::{BulkAction, BulkOperation, BulkRequest};
 use crate::executions::filter::ExecutionFilter;
@@ -16,7 +18,6 @@ use crate::state::tests::by_date::{by_date, wait};
 use crate::state::tests::chains::{after, manual};
 use crate::tasks::claims::PerKey;
 use crate::tasks::parameters::Parameter;
-use crate::tasks::trigger::AfterCondition;
 use crate::timers::{DueTime, NewTimer, TimerRequest};
 use crate::workflows::{AwaitedEvent, Axis, Call, Step, StepWork, Wait as Awaited};
 

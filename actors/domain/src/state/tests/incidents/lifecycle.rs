@@ -1,7 +1,8 @@
 //! When an incident is reported, reminded of, escalated and resolved.
 
+use escapement_base::limits::{NOTIFICATIONS_DUE_PER_COMMAND_MAX, PROBLEMS_MAX};
+
 use super::*;
-use crate::base::limits::{NOTIFICATIONS_DUE_PER_COMMAND_MAX, PROBLEMS_MAX};
 use crate::tenants::deletion::TenantDeletion;
 
 #[test]

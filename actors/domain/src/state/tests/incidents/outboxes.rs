@@ -1,10 +1,11 @@
 //! What each destination receives: order, merging, refusals, and the size of an outbox.
 
-use super::*;
-use crate::base::limits::{
+use escapement_base::limits::{
     MESSAGE_CAUSES_APART_MAX, MESSAGE_DELAY_MAX, OUTBOX_NOTICES_MAX, OUTBOX_SUBJECTS_MAX, PROBLEMS_MAX,
     UNDELIVERED_ITEMS_MAX,
 };
+
+use super::*;
 
 /// The phase of each message, and its number of subjects.
 fn sizes(messages: &[String]) -> Vec<(&str, usize)> {

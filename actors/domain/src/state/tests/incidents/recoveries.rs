@@ -1,8 +1,9 @@
 //! Partial outages, in which failures and successes alternate.
 
+use escapement_schedule::trigger::Trigger;
+
 use super::*;
 use crate::state::tests::leases::queued;
-use crate::tasks::trigger::Trigger;
 
 fn with_jobs(destinations: &[&str]) -> Fixture {
     let mut fixture = Fixture::new(policy(destinations));

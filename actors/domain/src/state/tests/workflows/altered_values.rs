@@ -1,9 +1,10 @@
 //! Decisions that read a value that was masked or cut.
 
+use escapement_base::json::Json;
+use escapement_expression::Expression;
+
 use super::*;
-use crate::base::json::Json;
 use crate::encoding::capability::Capability;
-use crate::expression::Expression;
 use crate::workflows::{Call, Poll};
 
 const RESULT: &str = r#"{"status":200,"body":{"$truncated":"[1,"},"urls":[{"$masked":"u:***@db"}]}"#;

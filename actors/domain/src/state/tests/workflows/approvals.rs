@@ -1,8 +1,9 @@
 //! Approvals that are not granted, and the values that an approver gives.
 
+use escapement_base::json::Json;
+use escapement_base::limits::APPROVAL_VALUES_BYTES_MAX;
+
 use super::*;
-use crate::base::json::Json;
-use crate::base::limits::APPROVAL_VALUES_BYTES_MAX;
 
 fn asking() -> World {
     let parameter = |default: Option<&str>| Parameter {

@@ -1,12 +1,13 @@
 //! The limits on what one decision reads, which apply from their format on.
 
+use escapement_base::json::Json;
+use escapement_base::limits::{READ_RESULTS_BYTES_MAX, SCHEDULES_MAX, STEP_RESULTS_BYTES_MAX};
+use escapement_expression::{EXPRESSION_PATHS_MAX, Expression};
+
 use super::*;
-use crate::base::json::Json;
-use crate::base::limits::{READ_RESULTS_BYTES_MAX, SCHEDULES_MAX, STEP_RESULTS_BYTES_MAX};
 use crate::encoding::capability::Capability;
-use crate::expression::{EXPRESSION_PATHS_MAX, Expression};
 use crate::tasks::action::ProcessAction;
-use crate::tasks::trigger::TriggerOptions;
+use crate::tasks::trigger_options::TriggerOptions;
 use crate::workflows::{Call, Workspace};
 
 const PRODUCERS: usize = READ_RESULTS_BYTES_MAX / STEP_RESULTS_BYTES_MAX + 1;

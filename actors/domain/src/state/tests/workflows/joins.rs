@@ -1,8 +1,9 @@
 //! Joins, allowed failures, expressions and excluded combinations.
 
+use escapement_base::json::Json;
+use escapement_expression::Expression;
+
 use super::*;
-use crate::base::json::Json;
-use crate::expression::Expression;
 use crate::workflows::Matrix;
 
 fn join(mut step: Step) -> Step {

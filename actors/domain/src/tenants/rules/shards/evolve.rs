@@ -3,10 +3,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TenantId};
+use escapement_base::planted::Bug;
+
 use super::{EXTRACTED, Transfer};
-use crate::base::collecting::CollectTree as _;
-use crate::base::identifier::{ExecutionId, TenantId};
-use crate::base::planted::Bug;
 use crate::messages::event::Event;
 use crate::messages::record::{ChainHead, Record};
 use crate::placement::Condition;

@@ -8,10 +8,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::identifier::{TaskId, TenantId};
-use crate::base::limits::FIRES_PER_COMMAND_MAX;
-use crate::base::timestamp::Timestamp;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::limits::FIRES_PER_COMMAND_MAX;
+use escapement_base::timestamp::Timestamp;
+
 use crate::executions::state::{Execution, Stage};
 use crate::messages::command::Due;
 use crate::messages::event::{Event, RequeueCause};

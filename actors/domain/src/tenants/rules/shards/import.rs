@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 
-use crate::base::identifier::TenantId;
-use crate::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TenantId;
+
 use crate::executions::decide as execution_rules;
 use crate::executions::state::Stage;
 use crate::hosts::AgentEvent;

@@ -16,10 +16,11 @@ use std::sync::Arc;
 
 pub use self::transfer::EXTRACTED;
 pub(crate) use self::transfer::Transfer;
-use crate::base::collecting::CollectTree as _;
-use crate::base::identifier::{ExecutionId, TenantId};
+use escapement_base::codec::Since;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{ExecutionId, TenantId};
+
 use crate::encoding::capability::Capability;
-use crate::encoding::codec::Since;
 use crate::executions::state::{Execution, Grant};
 use crate::messages::event::Event;
 use crate::messages::record::ChainHead;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use escapement_base::identifier::{ExecutionId, TenantId};
+
 use super::EXTRACTED;
-use crate::base::identifier::{ExecutionId, TenantId};
 use crate::executions::state::Execution;
 use crate::messages::command::AttemptResult;
 use crate::messages::response::Rejection;

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use escapement_base::codec;
+use escapement_base::identifier::TenantId;
+use escapement_base::limits::{CLOCK_AHEAD_MAX, RESULTS_PER_COMMAND_MAX, TASKS_MAX};
+
 use super::EXTRACTED;
-use crate::base::identifier::TenantId;
-use crate::base::limits::{CLOCK_AHEAD_MAX, RESULTS_PER_COMMAND_MAX, TASKS_MAX};
-use crate::encoding::codec;
 use crate::executions::decide as execution_rules;
 use crate::messages::command::AttemptResult;
 use crate::messages::record::{ChainHead, Record, version_of};

@@ -8,8 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::base::collecting::SharedSort as _;
-use crate::base::identifier::TenantId;
+use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TenantId;
+
 use crate::executions::state::Execution;
 use crate::messages::record::ChainHead;
 use crate::starts::rules::backfills::Backfill;

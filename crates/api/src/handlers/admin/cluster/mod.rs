@@ -5,7 +5,7 @@ pub(crate) mod system;
 
 use actix_web::http::header::LOCATION;
 use actix_web::{HttpResponse, web};
-use escapement_domain::base::identifier::NodeId;
+use escapement_base::identifier::NodeId;
 use escapement_responses::cluster::{Cluster, NodeHandover, ReloadedConfiguration};
 use escapement_responses::problem::Subcode;
 use escapement_responses::secrets::MasterKeyRotation;

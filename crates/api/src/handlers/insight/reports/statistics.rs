@@ -1,7 +1,7 @@
 //! The handler for execution statistics.
 
 use actix_web::HttpResponse;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_formats::duration;
 use escapement_formats::json::ValidationError;
 use escapement_responses::reports::Statistics;

@@ -5,8 +5,8 @@ pub(crate) mod ping_keys;
 pub(crate) mod pings;
 
 use actix_web::HttpResponse;
-use escapement_domain::base::enum_names::EnumNames as _;
-use escapement_domain::base::identifier::TaskId;
+use escapement_base::enum_names::EnumNames as _;
+use escapement_base::identifier::TaskId;
 use escapement_domain::monitoring::monitor::MonitorState;
 use escapement_responses::List;
 use escapement_responses::monitors::Monitor;

@@ -1,7 +1,7 @@
 //! Handlers for bulk retries and cancellations.
 
 use actix_web::HttpResponse;
-use escapement_domain::base::identifier::{CommandId, ExecutionId};
+use escapement_base::identifier::{CommandId, ExecutionId};
 use escapement_domain::executions::bulk_operation::{self as domain, BulkAction, Refusal};
 use escapement_formats::json::{Shape, read};
 use escapement_responses::List;

@@ -1,7 +1,7 @@
 //! Handlers for dead letters: executions that failed permanently.
 
 use actix_web::HttpResponse;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::state::Status;
 use escapement_responses::List;
 use escapement_responses::executions::{DeadLettersRetried, Execution, NotRetried};

@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use actix_web::http::header::LOCATION;
 use actix_web::{HttpRequest, HttpResponse, web};
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Span;
 use escapement_domain::executions::state::Status as DomainStatus;
 use escapement_formats::json::{Field, Node, Shape, ValidationErrors, read};
 use escapement_responses::List;

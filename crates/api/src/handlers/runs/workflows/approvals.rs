@@ -1,7 +1,7 @@
 //! Handlers for approvals.
 
 use actix_web::HttpResponse;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_responses::List;
 use escapement_responses::holds::TaskHold;
 use escapement_responses::workflows::approval::{Approval, ApprovalDecision};

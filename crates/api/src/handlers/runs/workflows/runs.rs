@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use actix_web::http::header::LOCATION;
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_domain::executions::state::Status as DomainStatus;
 use escapement_formats::json::{Shape, read, shown};
 use escapement_responses::List;

@@ -4,7 +4,7 @@ pub(crate) mod calendars;
 pub(crate) mod occurrences;
 
 use actix_web::HttpResponse;
-use escapement_domain::base::timestamp::Span;
+use escapement_base::timestamp::Span;
 use escapement_formats::duration;
 use escapement_responses::schedules::forecast::LoadForecast;
 use escapement_service::tasks::schedules::forecast::ForecastQuery;

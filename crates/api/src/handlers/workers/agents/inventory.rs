@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use actix_web::HttpResponse;
 use escapement_actors::host_samples::HostSample;
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_responses::List;
 use escapement_responses::agents::Agent;
 use escapement_service::Caller;

@@ -1,6 +1,6 @@
 //! The overview, the API and the pages of tasks show the one list of problems.
 
-use escapement_domain::base::identifier::ExecutionId;
+use escapement_base::identifier::ExecutionId;
 use escapement_security::Role::{Admin, Viewer};
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
-use escapement_domain::tasks::trigger::Trigger;
 use escapement_domain::workflows::{Poll, StepWork, Wait};
+use escapement_schedule::trigger::Trigger;
 
 use super::super::*;
 

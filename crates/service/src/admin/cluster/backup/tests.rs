@@ -6,13 +6,13 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use escapement_audit::backup::format::{SectionKind, Writer};
 use escapement_audit::backup::*;
-use escapement_domain::base::identifier::TenantId;
+use escapement_base::identifier::TenantId;
 use escapement_domain::messages::command::Programs;
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_formats::json;
+use escapement_history::event_log::{BaseChain, BaseHeader, EventLog, NewBase};
 use escapement_security::testing::{Counting, vault};
 use escapement_security::{DataKeys, Role, Vault};
-use escapement_history::event_log::{BaseChain, BaseHeader, EventLog, NewBase};
 
 use crate::testing::{TestNode, caller};
 
@@ -195,7 +195,7 @@ async fn an_unreadable_compaction_snapshot_fails_the_verification_and_an_encrypt
     let head = node.machine.read(|state| state.tenants()[0].head);
     let mut header = BaseHeader::default();
     header.chains.push(BaseChain { tenant: CLUSTER_TENANT.into(), begin: head, head });
-    let header = escapement_domain::encoding::codec::encode(&header);
+    let header = escapement_base::codec::encode(&header);
     let mut base = NewBase::begin(files.clone());
     base.put(&[&(header.len() as u64).to_be_bytes()[..], &header, b"no state"].concat()).expect("written");
     base.publish().expect("its header is valid");

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use escapement_domain::base::collecting::CollectTree as _;
+use escapement_base::collecting::CollectTree as _;
 use escapement_domain::monitoring::incident::ERROR_CHANGED;
 
 use super::{Detail, Message, Phase, Subject, TEST_TITLE, shortened};

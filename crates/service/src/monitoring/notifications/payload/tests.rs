@@ -74,7 +74,7 @@ fn paged(message: &Message) -> Vec<String> {
 fn a_decision_resolves_only_the_page_of_its_own_approval() {
     let of = |event: &str, execution: u128| {
         let mut sent = message(event, &["release"], 1);
-        sent.subjects[0].execution = Some(escapement_domain::base::identifier::ExecutionId(execution));
+        sent.subjects[0].execution = Some(escapement_base::identifier::ExecutionId(execution));
         paged(&sent).concat()
     };
     let requested = of("ApprovalRequested", 1);
@@ -167,7 +167,7 @@ fn a_long_incident_key_is_hashed() {
 #[test]
 fn a_notice_of_good_news_never_triggers() {
     let sent = |event| paged(&message(event, &["a"], 1));
-    let key = format!("acme/on-call/{}", escapement_domain::base::identifier::TaskId(7));
+    let key = format!("acme/on-call/{}", escapement_base::identifier::TaskId(7));
     assert_eq!(sent("TaskFailed"), [format!("trigger {key}")]);
     assert_eq!(sent("TaskRecovered"), [format!("resolve {key}")]);
     for event in ["BreakerClosed", "QueueAttended", "TaskResumed", "DestinationRecovered"] {

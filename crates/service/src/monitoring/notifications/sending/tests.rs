@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use escapement_actors::ports::Entropy;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::NodeId;
+use escapement_base::timestamp::Timestamp;
 use escapement_executor::{Callbacks, Cidr, EgressRule, ExecutorOptions, ProcessRules, Route, executors};
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::hosts::instance::InstanceFact;
 use escapement_domain::messages::event::Event;

@@ -2,7 +2,7 @@
 //!
 //! Invariants: an extra run never ends the incident of a regular one. It opens one only if its task runs on demand.
 
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::incident::{IncidentKind, Subject};

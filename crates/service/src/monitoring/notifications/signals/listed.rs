@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
-use escapement_domain::base::timestamp::Span;
+use escapement_base::codec::Since;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::{NAME_BYTES_MAX, SIGNAL_REASON_BYTES_MAX};
+use escapement_base::timestamp::Span;
 use escapement_domain::encoding::capability::Capability;
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::executions::state::Status;
 use escapement_domain::hosts::is_node_host;
 use escapement_domain::messages::record::Record;

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::identifier::ExecutionId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::ExecutionId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::incident::{Incident, IncidentKind, Signal, Subject};

@@ -2,8 +2,8 @@
 //!
 //! The ledger may be ahead of the record that is read, so an occurrence that was made up meanwhile opens no incident.
 
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::{CancelCause, Occurrence};
 use escapement_domain::messages::event::{Event, PauseCause};
 use escapement_domain::messages::record::Record;

@@ -1,16 +1,14 @@
 //! The sentences of an explanation.
 
 use escapement_audit::fires::{Fire, FireReason, FireStatus};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::event::SkipReason;
-use escapement_domain::schedule::calendar::CalendarMode;
-use escapement_domain::schedule::{
-    BusinessDays, FindCalendar, LocalClock, Roll, Schedule, describe, jitter_of,
-};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::sealed::Sealed;
-use escapement_domain::tasks::trigger::{AfterCondition, Trigger};
+use escapement_schedule::calendar::CalendarMode;
+use escapement_schedule::trigger::{AfterCondition, Trigger};
+use escapement_schedule::{BusinessDays, FindCalendar, LocalClock, Roll, Schedule, describe, jitter_of};
 
 use super::TaskHistory;
 use crate::context::read_models::ExecutionRow;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use escapement_audit::fires::Range;
+use escapement_base::identifier::TenantId;
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::TenantId;
 use escapement_domain::state::ClusterState;
 use escapement_domain::state::slots::Slots;
 use escapement_domain::tasks::rules::schedule_index::Search;

@@ -10,20 +10,20 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use escapement_audit::fires::{Fire, FireReconciler, InitialTaskState, Range, ReconciliationError};
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::hosts::AgentEvent;
 use escapement_domain::hosts::loan::{Loan, LoanEvent, LoanFact};
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
-use escapement_domain::schedule::calendar::Calendar;
 use escapement_domain::state::ClusterState;
 use escapement_domain::state::slots::Slots;
 use escapement_domain::tasks::rules::calendars::Calendars;
 use escapement_domain::tasks::scheduling_rules::Timing;
 use escapement_domain::tasks::state::Task;
 use escapement_history::projection::affects_range;
+use escapement_schedule::calendar::Calendar;
 
 use super::{FIRES_MAX, PAGE, Reconciliation, Source, refused};
 use crate::context::error::ServiceError;
@@ -313,7 +313,7 @@ pub(crate) fn calendars_unchanged_since(
 #[cfg(test)]
 mod tests {
     use escapement_audit::fires::FireStatus;
-    use escapement_domain::base::timestamp::Span;
+    use escapement_base::timestamp::Span;
     use escapement_security::Role;
     use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use escapement_audit::fires::{Fire, HostLedger};
-use escapement_domain::base::identifier::{TaskId, TenantId};
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_domain::messages::record::Record;
 use escapement_domain::tasks::state::Stream;
 

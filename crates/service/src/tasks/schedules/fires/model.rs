@@ -3,14 +3,14 @@
 
 use escapement_actors::intent::Intent;
 use escapement_audit::fires::{Fire, FireReconciler, FireStatus, Range, Totals};
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::timestamp::{Span, Timestamp};
+use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{OccurrenceOverride, Programs, Request};
 use escapement_domain::messages::record::Record;
-use escapement_domain::schedule::calendar::{Calendar, CalendarMode};
 use escapement_domain::tasks::definition::Overlap;
 use escapement_domain::tasks::state::PauseTerms;
 use escapement_formats::json as text;
+use escapement_schedule::calendar::{Calendar, CalendarMode};
 use escapement_security::Role;
 use escapement_task_files::tasks::ValidatedTask;
 use serde_json::json;

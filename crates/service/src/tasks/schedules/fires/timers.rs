@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use escapement_audit::fires::{Range, ReconciledTimers, TimerLedger};
-use escapement_domain::base::identifier::{TaskId, TenantId};
-use parking_lot::Mutex;
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_history::event_log::PruneGuard;
+use parking_lot::Mutex;
 
 use super::refused;
 use crate::context::error::ServiceError;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use escapement_actors::intent::{AgentBatch, AgentBatchReply, SubmitError};
 use escapement_actors::ports::Leader;
-use escapement_domain::base::limits::{COMMAND_BYTES_MAX, RESULTS_PER_COMMAND_MAX};
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
+use escapement_base::limits::{COMMAND_BYTES_MAX, RESULTS_PER_COMMAND_MAX};
 use escapement_domain::hosts::{AgentId, AgentRequest, AttemptUpdate};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
@@ -152,7 +152,7 @@ pub(super) fn encoded_bytes(update: &AttemptUpdate) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::{ExecutionId, TenantId};
+    use escapement_base::identifier::{ExecutionId, TenantId};
 
     use super::*;
 

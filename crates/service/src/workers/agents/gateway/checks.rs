@@ -1,10 +1,10 @@
 //! Validates what agents report, before any of it reaches the log.
 
-use escapement_domain::base::limits::{
+use escapement_base::codec;
+use escapement_base::limits::{
     ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, SLOTS_MAX,
 };
-use escapement_domain::base::timestamp::Timestamp;
-use escapement_domain::encoding::codec;
+use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::artifact;
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::hosts::instance::{InstanceReport, LENT_STARTS_MAX};
@@ -145,7 +145,7 @@ fn check_json(field: &str, value: Option<&Sealed>, bytes_max: usize) -> Result<(
 
 #[cfg(test)]
 mod tests {
-    use escapement_domain::base::identifier::{ExecutionId, TenantId};
+    use escapement_base::identifier::{ExecutionId, TenantId};
     use escapement_domain::executions::artifact::Artifact;
     use escapement_domain::messages::record::Hash;
 

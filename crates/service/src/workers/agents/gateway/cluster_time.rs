@@ -4,7 +4,7 @@
 //! on only if that agreed with the last record when it was applied, and has not jumped since.
 
 use escapement_actors::ports::Clock;
-use escapement_domain::base::timestamp::Timestamp;
+use escapement_base::timestamp::Timestamp;
 use parking_lot::Mutex;
 
 /// Covers the tolerance between the nodes' clocks and the delay of a commit, in ms.

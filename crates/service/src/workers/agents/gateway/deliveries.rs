@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use escapement_actors::dispatcher::{order_of, outcome_of};
 use escapement_actors::ports::ArtifactKey;
+use escapement_base::identifier::{ExecutionId, NodeId};
+use escapement_base::limits::{ARTIFACT_PATH_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, NodeId};
-use escapement_domain::base::limits::{ARTIFACT_PATH_BYTES_MAX, STEP_RESULTS_BYTES_MAX};
 use escapement_domain::executions::artifact::{self, Artifact};
 use escapement_domain::executions::test_history::RESULTS_PATH;
 use escapement_domain::messages::command::AttemptOutcome;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use escapement_actors::intent::Intent;
+use escapement_base::codec::Since;
+use escapement_base::identifier::{ExecutionId, NodeId, TenantId};
 use escapement_boxed::boxed;
-use escapement_domain::base::identifier::{ExecutionId, NodeId, TenantId};
-use escapement_domain::encoding::codec::Since;
 use escapement_domain::hosts::{AgentId, AgentRejection, AgentReport, AgentRequest, Labels, node_host};
 use escapement_domain::messages::command::{Programs, Request, WorkerCapabilities};
 use escapement_domain::messages::record::Hash;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use escapement_domain::base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
-use escapement_domain::base::planted::Bug;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
+use escapement_base::planted::Bug;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Execution;
 use escapement_domain::hosts::instance::{
     Acceptance, InstanceReport, InstanceRequest, KILL_TIMEOUT, Standing, TIMEOUT_MARGIN,

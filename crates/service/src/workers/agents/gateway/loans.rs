@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::TaskId;
-use escapement_domain::base::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX};
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec::{self, Since};
+use escapement_base::codec::{self, Since};
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::TaskId;
+use escapement_base::limits::{LENT_OUTCOMES_PER_REQUEST_MAX, RESULT_BYTES_MAX};
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::hosts::loan::{CLOCK_ERROR_MAX, Loan, LoanChange, LoanRequest};
 use escapement_domain::hosts::protocol::{
     EncodedOrder, LoanAssignment, LoanReport, LoanTerms, MESSAGE_BYTES_MAX, Order,

@@ -23,7 +23,7 @@ use std::sync::OnceLock;
 
 use escapement_actors::agent::{Cluster, SyncError};
 use escapement_actors::concurrency;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
 use escapement_domain::hosts::protocol::{SyncRequest, SyncResponse};
 use escapement_domain::hosts::{AgentId, AgentRejection};
 use escapement_domain::messages::response::Rejection;

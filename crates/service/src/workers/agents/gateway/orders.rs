@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use escapement_actors::dispatcher::order_of;
 use escapement_actors::ports::AttemptOrder;
-use escapement_domain::encoding::codec;
+use escapement_base::codec;
 use escapement_domain::executions::failure::{Failure, FailureClass};
 use escapement_domain::executions::state::Holder;
 use escapement_domain::hosts::protocol::{AttemptId, EncodedOrder, MESSAGE_BYTES_MAX, Order};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use escapement_domain::base::limits::RESULTS_PER_COMMAND_MAX;
-use escapement_domain::encoding::codec::Since;
+use escapement_base::codec::Since;
+use escapement_base::limits::RESULTS_PER_COMMAND_MAX;
 use escapement_domain::hosts::AgentRequest;
 use escapement_history::output::CapturedOutput;
 

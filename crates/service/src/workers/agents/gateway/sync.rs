@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::ports::ArtifactKey;
+use escapement_base::codec;
+use escapement_base::collecting::CollectTree as _;
+use escapement_base::identifier::NodeId;
+use escapement_base::limits::RESULTS_PER_COMMAND_MAX;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
-use escapement_domain::base::collecting::CollectTree as _;
-use escapement_domain::base::identifier::NodeId;
-use escapement_domain::base::limits::RESULTS_PER_COMMAND_MAX;
-use escapement_domain::base::timestamp::{Span, Timestamp};
-use escapement_domain::encoding::codec;
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::executions::progress;
 use escapement_domain::executions::state::Occurrence;

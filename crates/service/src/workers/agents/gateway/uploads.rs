@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use escapement_actors::local_replica::{Applied, LocalReplica};
 use escapement_actors::ports::{ArtifactKey, ArtifactStore, ArtifactWriter, OutputChunk, OutputStream};
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_domain::hosts::protocol::{AttemptId, Chunk, Position, Stream};
 use escapement_domain::messages::event::Event;
-use parking_lot::Mutex;
 use escapement_history::output::{CapturedOutput, UploadedOutput};
+use parking_lot::Mutex;
 
 use crate::ServiceError;
 
@@ -204,7 +204,7 @@ impl ArtifactUpload {
 #[cfg(test)]
 mod tests {
     use escapement_actors::ports::{ArtifactRange, ArtifactReadError};
-    use escapement_domain::base::identifier::TaskId;
+    use escapement_base::identifier::TaskId;
     use futures::FutureExt as _;
     use futures::future::{BoxFuture, pending, ready};
 

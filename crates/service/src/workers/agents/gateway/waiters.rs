@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use escapement_actors::local_replica::Applied;
-use escapement_domain::base::identifier::{ExecutionId, TaskId};
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_domain::executions::state::Holder;
 use escapement_domain::hosts::{AgentEvent, AgentId, agent_id};
 use escapement_domain::messages::event::Event;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use escapement_domain::base::identifier::{ExecutionId, TenantId};
+use escapement_base::identifier::{ExecutionId, TenantId};
 use escapement_domain::executions::state::Status;
 use escapement_domain::hosts::protocol::WORKSPACES_MAX;
 

@@ -1,14 +1,13 @@
 //! The options that a definition holds for each part of its trigger.
 
-pub use escapement_schedule::trigger::*;
+use escapement_base::codec::Since;
+use escapement_expression::Expression;
+use escapement_schedule::DateRules;
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::codec::Since;
-use crate::expression::Expression;
-use crate::schedule::DateRules;
 use crate::tasks::sealed::Sealed;
 
-/// The options of a schedule or an event in a [`Trigger`]. The definition holds them.
+/// The options of a schedule or an event in a [`Trigger`](escapement_schedule::trigger::Trigger). The definition holds them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TriggerOptions {
     /// What an event must satisfy besides the filter with pointers.
@@ -19,4 +18,3 @@ pub struct TriggerOptions {
     #[serde(with = "Since::<25>")]
     pub dates: DateRules,
 }
-
