@@ -8,9 +8,9 @@ use escapement_audit::backup::{Contents, Rotation};
 use escapement_executor::Backups;
 use escapement_history::projection::Projections;
 use escapement_security::Vault;
-use escapement_service::Service;
 use escapement_service::admin::cluster::backup::events_of;
 use escapement_service::runs::attempt_files::uploads_for_backup;
+use escapement_service::{ReadModels, Service};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -38,7 +38,7 @@ pub(super) fn backups(
             if !read_models.complete() {
                 return Err("this node is still fetching its event history".into());
             }
-            let events = events_of(Arc::new(read_models.clone()));
+            let events = events_of(ReadModels::new(read_models.clone()));
             let hold = read_models.log().hold();
             let contents = Contents::freeze(&cluster, clock.now(), &machine, events, hold);
             let contents = contents.encrypted(&vault, &*entropy).with_uploads(uploads);

@@ -577,7 +577,7 @@ impl Core {
             }),
             clock: environment.clock.clone(),
             entropy: environment.entropy.clone(),
-            read_models: Arc::new(self.projections.clone()),
+            read_models: escapement_service::ReadModels::new(self.projections.clone()),
             outputs: peers.outputs.clone(),
             callbacks: Arc::new(NodeCallbacks::new(
                 self.node,

@@ -102,7 +102,7 @@ pub struct ServiceDependencies {
     /// The source of new identifiers.
     pub entropy: Arc<dyn Entropy>,
     /// The read models.
-    pub read_models: Arc<dyn ReadModels>,
+    pub read_models: ReadModels,
     /// Attempt output, on any node.
     pub outputs: Arc<dyn Outputs>,
     /// Routes callbacks to the node that waits for them.

@@ -410,7 +410,7 @@ impl TestNode {
             clock: own_clock.clone(),
             entropy: Arc::new(Counting(AtomicU64::new(1))),
             callbacks: Arc::new(NoTargets),
-            read_models: Arc::new(projections.clone()),
+            read_models: crate::ReadModels::new(projections.clone()),
             outputs: Arc::new(OutputsWithArtifacts(outputs.clone(), artifacts.clone())),
             cluster: cluster.clone(),
             rules: ProcessRules::default(),

@@ -25,24 +25,16 @@ pub trait Configuration: Send + Sync + 'static {
     fn reload(&self) -> Result<Reloaded, ClusterError>;
 
     /// The warnings about the configuration that is in effect; `None` if those of the start still apply.
-    fn warnings(&self) -> Option<Vec<String>> {
-        None
-    }
+    fn warnings(&self) -> Option<Vec<String>>;
 
     /// The warnings for the response to a reload.
-    fn reload_warnings(&self) -> Vec<String> {
-        self.certificate_warning().into_iter().collect()
-    }
+    fn reload_warnings(&self) -> Vec<String>;
 
     /// A warning about the TLS files that are in effect.
-    fn certificate_warning(&self) -> Option<String> {
-        None
-    }
+    fn certificate_warning(&self) -> Option<String>;
 
     /// When the certificates of this node expire. It reads no file.
-    fn certificate_ends(&self) -> Vec<CertificateEnd> {
-        Vec::new()
-    }
+    fn certificate_ends(&self) -> Vec<CertificateEnd>;
 }
 
 /// The first expiry among the certificates in a file.

@@ -1,6 +1,6 @@
 //! The service's interfaces to the read models and to attempt output.
 //!
-//! They are traits so that tests and simulations can replace them. Does not contain: folding and storage.
+//! Output is behind a trait, because it may be on another node. Does not contain: folding and storage.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -57,283 +57,387 @@ pub enum HistoryError {
     },
 }
 
-/// This node's history.
-pub trait ReadModels: Send + Sync + 'static {
+/// This node's history, with errors that tell a request whether to use another node.
+#[derive(Clone, Debug)]
+pub struct ReadModels {
+    projections: Projections,
+}
+
+impl ReadModels {
+    /// Reads from this node's projections.
+    #[must_use]
+    pub fn new(projections: Projections) -> Self {
+        Self { projections }
+    }
+
     /// Whether the history is complete. Until it is, requests go to other nodes.
-    fn complete(&self) -> bool;
+    #[must_use]
+    pub fn complete(&self) -> bool {
+        self.projections.complete()
+    }
+
     /// Resolves when the records of every entry up to `index` are folded.
-    fn wait_folded(&self, index: u64) -> BoxFuture<'static, Result<(), HistoryError>>;
+    pub fn wait_folded(&self, index: u64) -> BoxFuture<'static, Result<(), HistoryError>> {
+        let folded = self.projections.wait_folded(index);
+        async move { folded.await.map_err(|failure| failed(&failure)) }.boxed()
+    }
+
     /// One execution.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn execution(
+    pub fn execution(
         &self,
         tenant: TenantId,
         execution: ExecutionId,
-    ) -> Result<Option<Arc<ExecutionRow>>, HistoryError>;
+    ) -> Result<Option<Arc<ExecutionRow>>, HistoryError> {
+        self.projections.execution(tenant, execution).map_err(|failure| failed(&failure))
+    }
+
     /// The definition of a task, or the last one of a deleted task.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn last_definition(&self, tenant: TenantId, task: TaskId) -> Result<Option<Definition>, HistoryError>;
+    pub fn last_definition(
+        &self,
+        tenant: TenantId,
+        task: TaskId,
+    ) -> Result<Option<Definition>, HistoryError> {
+        self.projections.last_definition(tenant, task).map_err(|failure| failed(&failure))
+    }
+
     /// Executions, newest first.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn executions(&self, tenant: TenantId, query: &ExecutionQuery) -> Result<ExecutionPage, HistoryError>;
+    pub fn executions(
+        &self,
+        tenant: TenantId,
+        query: &ExecutionQuery,
+    ) -> Result<ExecutionPage, HistoryError> {
+        self.projections.executions(tenant, query).map_err(|failure| failed(&failure))
+    }
+
     /// The executions and steps that also pass a filter, newest first.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn executions_where(
+    pub fn executions_where(
         &self,
-        _tenant: TenantId,
-        _query: &ExecutionQuery,
-        _only: &dyn Fn(&ExecutionRow) -> bool,
+        tenant: TenantId,
+        query: &ExecutionQuery,
+        only: &dyn Fn(&ExecutionRow) -> bool,
     ) -> Result<ExecutionPage, HistoryError> {
-        Err(HistoryError::Incomplete)
+        self.projections.executions_where(tenant, query, Some(only)).map_err(|failure| failed(&failure))
     }
+
     /// See [`Projections::search`].
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn search(
+    pub fn search(
         &self,
-        _tenant: TenantId,
-        _filter: &ExecutionFilter,
-        _step: SearchStep,
-        _reaches: &dyn Fn(TaskId) -> bool,
+        tenant: TenantId,
+        filter: &ExecutionFilter,
+        step: SearchStep,
+        reaches: &dyn Fn(TaskId) -> bool,
     ) -> Result<Matches, HistoryError> {
-        Err(HistoryError::Incomplete)
+        self.projections.search(tenant, filter, step, reaches).map_err(|failure| failed(&failure))
     }
+
     /// See [`Projections::scan_executions`].
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn scan_executions(
+    pub fn scan_executions(
         &self,
-        _tenant: TenantId,
-        _filter: &ExecutionFilter,
-        _before: Option<ExecutionId>,
-        _reaches: &dyn Fn(TaskId) -> bool,
+        tenant: TenantId,
+        filter: &ExecutionFilter,
+        before: Option<ExecutionId>,
+        reaches: &dyn Fn(TaskId) -> bool,
     ) -> Result<ExecutionPage, HistoryError> {
-        Err(HistoryError::Incomplete)
+        self.projections.scan_executions(tenant, filter, before, reaches).map_err(|failure| failed(&failure))
     }
+
     /// See [`Projections::scan_oldest`].
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn scan_oldest(
+    pub fn scan_oldest(
         &self,
-        _tenant: TenantId,
-        _filter: &ExecutionFilter,
-        _after: Option<ExecutionId>,
-        _candidates: usize,
-        _reaches: &dyn Fn(TaskId) -> bool,
+        tenant: TenantId,
+        filter: &ExecutionFilter,
+        after: Option<ExecutionId>,
+        candidates: usize,
+        reaches: &dyn Fn(TaskId) -> bool,
     ) -> Result<ExecutionPage, HistoryError> {
-        Err(HistoryError::Incomplete)
+        self.projections
+            .scan_oldest(tenant, filter, after, candidates, reaches)
+            .map_err(|failure| failed(&failure))
     }
+
     /// See [`Projections::rows_of`].
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn rows_of(&self, _tenant: TenantId, _matches: &[Match]) -> Result<Vec<Arc<ExecutionRow>>, HistoryError> {
-        Err(HistoryError::Incomplete)
+    pub fn rows_of(
+        &self,
+        tenant: TenantId,
+        matches: &[Match],
+    ) -> Result<Vec<Arc<ExecutionRow>>, HistoryError> {
+        self.projections.rows_of(tenant, matches).map_err(|failure| failed(&failure))
     }
+
     /// See [`Projections::count_causes`].
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn count_causes(
+    pub fn count_causes(
         &self,
-        _tenant: TenantId,
-        _filter: &ExecutionFilter,
+        tenant: TenantId,
+        filter: &ExecutionFilter,
     ) -> Result<CauseCounts, HistoryError> {
-        Err(HistoryError::Incomplete)
+        self.projections.count_causes(tenant, filter).map_err(|failure| failed(&failure))
     }
+
     /// The execution of the last timer with a key that fired, among those set up to the tenant's record `as_of`.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn fired_timer(
+    pub fn fired_timer(
         &self,
-        _tenant: TenantId,
-        _task: TaskId,
-        _key: &str,
-        _as_of: u64,
+        tenant: TenantId,
+        task: TaskId,
+        key: &str,
+        as_of: u64,
     ) -> Result<Option<ExecutionId>, HistoryError> {
-        Err(HistoryError::Incomplete)
+        self.projections.fired_timer(tenant, task, key, as_of).map_err(|failure| failed(&failure))
     }
+
     /// See [`Projections::read_ledger`].
     ///
     /// # Errors
     /// [`HistoryError`], also while the ledger is catching up.
-    fn read_ledger(
+    pub fn read_ledger(
         &self,
-        _tenant: TenantId,
-        _now: Timestamp,
-        _read: &mut dyn FnMut(Reader<'_>),
+        tenant: TenantId,
+        now: Timestamp,
+        read: &mut dyn FnMut(Reader<'_>),
     ) -> Result<(), HistoryError> {
-        Err(HistoryError::Incomplete)
+        let is_current =
+            self.projections.read_ledger(tenant, now, read).map_err(|failure| failed(&failure))?;
+        if is_current { Ok(()) } else { Err(HistoryError::Incomplete) }
     }
 
     /// See [`Projections::ledger_tasks`].
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn ledger_tasks(
+    pub fn ledger_tasks(
         &self,
-        _tenant: TenantId,
-        _attention_at: Option<Timestamp>,
-        _limit: usize,
+        tenant: TenantId,
+        attention_at: Option<Timestamp>,
+        limit: usize,
     ) -> Result<BTreeSet<TaskId>, HistoryError> {
-        Err(HistoryError::Incomplete)
+        self.projections.ledger_tasks(tenant, attention_at, limit).map_err(|failure| failed(&failure))
     }
 
     /// Counts of a tenant's executions.
-    fn statistics(&self, tenant: TenantId) -> Statistics;
+    #[must_use]
+    pub fn statistics(&self, tenant: TenantId) -> Statistics {
+        self.projections.statistics(tenant)
+    }
+
     /// Returns execution statistics for each quarter of an hour that overlaps the range, with its start time.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn quarter_hour_aggregates(
+    pub fn quarter_hour_aggregates(
         &self,
         tenant: TenantId,
-        range: TimeWindow,
-    ) -> Result<Vec<(Timestamp, ExecutionAggregates)>, HistoryError>;
+        (from, to): TimeWindow,
+    ) -> Result<Vec<(Timestamp, ExecutionAggregates)>, HistoryError> {
+        self.projections.quarters(tenant, from, to).map_err(|failure| failed(&failure))
+    }
+
     /// Calls the visitor with the scheduled time and summary of each execution of these tasks in the range.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn each_of_tasks(
+    pub fn each_of_tasks(
         &self,
         tenant: TenantId,
         tasks: &BTreeSet<TaskId>,
         range: TimeWindow,
         visit: &mut dyn FnMut(TaskId, Timestamp, &ExecutionMetrics),
-    ) -> Result<(), HistoryError>;
-    /// Adds the executions scheduled in the range to a collector. The default reads each of them.
-    fn collect<'a>(
+    ) -> Result<(), HistoryError> {
+        self.projections.each_of_tasks(tenant, tasks, range, visit).map_err(|failure| failed(&failure))
+    }
+
+    /// Adds the executions scheduled in the range to a collector.
+    pub fn collect<'a>(
         &'a self,
         tenant: TenantId,
-        (from, to): TimeWindow,
+        range: TimeWindow,
         collector: &'a mut RollupCollector<'_>,
     ) -> BoxFuture<'a, Result<(), HistoryError>> {
         async move {
-            let mut query =
-                ExecutionQuery { from: Some(from), to: Some(to), ..ExecutionQuery::newest(1_000) };
-            loop {
-                let page = self.executions(tenant, &query)?;
-                page.items.iter().for_each(|row| collector.add(row));
-                let Some(next) = page.next else { return Ok(()) };
-                query.before = Some(next);
-            }
+            self.projections.collect(tenant, range, collector).await.map_err(|failure| failed(&failure))
         }
         .boxed()
     }
+
     /// Whether these tasks are known to have more than `limit` executions in the range.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn has_more_executions(
+    pub fn has_more_executions(
         &self,
-        _tenant: TenantId,
-        _tasks: &BTreeSet<TaskId>,
-        _range: TimeWindow,
-        _limit: usize,
+        tenant: TenantId,
+        tasks: &BTreeSet<TaskId>,
+        range: TimeWindow,
+        limit: usize,
     ) -> Result<bool, HistoryError> {
-        Ok(false)
+        self.projections
+            .has_more_executions(tenant, tasks.iter().copied(), range, limit)
+            .map_err(|failure| failed(&failure))
     }
+
     /// Returns the digest of the `length` events after a sequence; `None` if they must be read individually.
-    fn event_digest(
+    pub fn event_digest(
         &self,
-        _tenant: TenantId,
-        _after: u64,
-        _length: u64,
+        tenant: TenantId,
+        after: u64,
+        length: u64,
     ) -> BoxFuture<'_, Result<Option<EventDigest>, HistoryError>> {
-        async { Ok(None) }.boxed()
+        async move {
+            self.projections.event_digest(tenant, after, length).await.map_err(|failure| failed(&failure))
+        }
+        .boxed()
     }
+
     /// Returns the failed executions in the range, newest first, each with its task.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn failures(
+    pub fn failures(
         &self,
         tenant: TenantId,
         range: TimeWindow,
         limit: usize,
-    ) -> Result<Vec<(ExecutionId, TaskId)>, HistoryError>;
+    ) -> Result<Vec<(ExecutionId, TaskId)>, HistoryError> {
+        self.projections.failures(tenant, range, limit).map_err(|failure| failed(&failure))
+    }
+
     /// Returns a task's events after a position in its stream, oldest first. `head` is the stream's head in
     /// the state, or `None` for a deleted or unknown task.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn stream(
+    pub fn stream(
         &self,
         tenant: TenantId,
         task: TaskId,
         head: Option<Stream>,
         after: u64,
         limit: usize,
-    ) -> Result<StreamPage, HistoryError>;
+    ) -> Result<StreamPage, HistoryError> {
+        let head = match head {
+            Some(head) => Some(head),
+            None => self.projections.last_of_stream(tenant, task).map_err(|failure| failed(&failure))?,
+        };
+        let Some(head) = head else { return Ok(StreamPage::default()) };
+        self.projections.stream(tenant, task, head, after, limit).map_err(|failure| failed(&failure))
+    }
+
     /// A tenant's events, oldest first.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn events(&self, tenant: TenantId, query: &EventQuery) -> Result<EventPage, HistoryError>;
+    pub fn events(&self, tenant: TenantId, query: &EventQuery) -> Result<EventPage, HistoryError> {
+        let EventQuery { after, limit, from, to } = *query;
+        self.projections.events(tenant, after, limit, from, to).map_err(|error| damaged(&error))
+    }
+
     /// Returns a page of the events with a mark in a range of sequences.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn marked(
+    pub fn marked(
         &self,
-        _tenant: TenantId,
-        _mark: &Mark,
-        _range: Range<u64>,
-        _is_newest_first: bool,
+        tenant: TenantId,
+        mark: &Mark,
+        range: Range<u64>,
+        is_newest_first: bool,
     ) -> Result<MarkedPage, HistoryError> {
-        Err(HistoryError::Incomplete)
+        self.projections.marked(tenant, mark, range, is_newest_first).map_err(|failure| failed(&failure))
     }
+
     /// Returns a sequence number, as high as possible, up to which all of a tenant's events are older than
     /// the given time.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn before(&self, _tenant: TenantId, _at: Timestamp) -> Result<u64, HistoryError> {
-        Ok(0)
+    pub fn before(&self, tenant: TenantId, at: Timestamp) -> Result<u64, HistoryError> {
+        Ok(self.projections.log().first_at(tenant, at.into()).map_err(|error| failed(&error.into()))? - 1)
     }
+
     /// Returns ordered ranges of sequence numbers that contain all of a tenant's events after `after` that
     /// settle an occurrence in the range or change a schedule. They also contain the records of timers that are due in
     /// the range, even before `after`.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn bearing_on(
+    pub fn bearing_on(
         &self,
-        _tenant: TenantId,
+        tenant: TenantId,
         after: u64,
-        _range: TimeWindow,
+        (from, to): TimeWindow,
     ) -> Result<Vec<Range<u64>>, HistoryError> {
-        Ok(std::iter::once(after + 1..u64::MAX).collect())
+        self.projections.ranges_affecting(tenant, after, &(from..to)).map_err(|failure| failed(&failure))
     }
+
     /// Resolves when the records of every entry up to `index` are on disk in their final form.
-    fn synced(&self, index: u64) -> BoxFuture<'static, Result<(), HistoryError>>;
+    pub fn synced(&self, index: u64) -> BoxFuture<'static, Result<(), HistoryError>> {
+        let synced = self.projections.synced(index);
+        async move { synced.await.map_err(|error| HistoryError::Failed { detail: error.to_string() }) }
+            .boxed()
+    }
+
     /// Returns a tenant's event blocks as stored, undecoded, each with its sequence number. Starts at or
     /// after `from`, and stops once their size exceeds `most` bytes.
     ///
     /// # Errors
     /// [`HistoryError`].
-    fn blocks(&self, tenant: TenantId, from: u64, most: usize) -> Result<Vec<StoredBlock>, HistoryError>;
+    pub fn blocks(&self, tenant: TenantId, from: u64, most: usize) -> Result<Vec<StoredBlock>, HistoryError> {
+        let blocks = self.projections.log().stored_blocks(tenant, from, most);
+        blocks.map_err(|error| unreadable(&error))
+    }
+
     /// Bytes of a tenant's events on the disk of this node.
-    fn stored_bytes(&self, tenant: TenantId) -> u64;
+    #[must_use]
+    pub fn stored_bytes(&self, tenant: TenantId) -> u64 {
+        self.projections.log().bytes_of(tenant)
+    }
+
     /// The tenant's last pruned event; the empty head if nothing was pruned.
-    fn begin(&self, tenant: TenantId) -> ChainHead;
+    #[must_use]
+    pub fn begin(&self, tenant: TenantId) -> ChainHead {
+        self.projections.log().begin(tenant)
+    }
+
     /// Prevents pruning while the returned guard is held. The guard gives access to the compaction snapshot.
-    fn hold(&self) -> PruneGuard;
+    #[must_use]
+    pub fn hold(&self) -> PruneGuard {
+        self.projections.log().hold()
+    }
+
     /// The error for a reader of all events while an event file is known to be damaged.
-    fn damage(&self) -> Option<HistoryError> {
-        None
+    #[must_use]
+    pub fn damage(&self) -> Option<HistoryError> {
+        let mut open = self.projections.open_damage().into_iter();
+        let (_, found) = open.find(|(part, _)| !matches!(part, DamagedPart::Output { .. }))?;
+        Some(HistoryError::Damaged { detail: format!("{}: {}", found.file, found.reason) })
     }
 }
 
@@ -405,252 +509,6 @@ pub trait Outputs: Send + Sync + 'static {
     /// Has a node fetch files from others, and resolves when they are on its disk.
     fn fetch(&self, _node: NodeId, _copies: Vec<FileCopy>) -> BoxFuture<'_, Result<(), String>> {
         async { Err("it keeps no copies".into()) }.boxed()
-    }
-}
-
-impl ReadModels for Projections {
-    fn complete(&self) -> bool {
-        Projections::complete(self)
-    }
-
-    fn wait_folded(&self, index: u64) -> BoxFuture<'static, Result<(), HistoryError>> {
-        let folded = Projections::wait_folded(self, index);
-        async move { folded.await.map_err(|failure| failed(&failure)) }.boxed()
-    }
-
-    fn execution(
-        &self,
-        tenant: TenantId,
-        execution: ExecutionId,
-    ) -> Result<Option<Arc<ExecutionRow>>, HistoryError> {
-        Projections::execution(self, tenant, execution).map_err(|failure| failed(&failure))
-    }
-
-    fn last_definition(&self, tenant: TenantId, task: TaskId) -> Result<Option<Definition>, HistoryError> {
-        Projections::last_definition(self, tenant, task).map_err(|failure| failed(&failure))
-    }
-
-    fn executions(&self, tenant: TenantId, query: &ExecutionQuery) -> Result<ExecutionPage, HistoryError> {
-        Projections::executions(self, tenant, query).map_err(|failure| failed(&failure))
-    }
-
-    fn executions_where(
-        &self,
-        tenant: TenantId,
-        query: &ExecutionQuery,
-        only: &dyn Fn(&ExecutionRow) -> bool,
-    ) -> Result<ExecutionPage, HistoryError> {
-        Projections::executions_where(self, tenant, query, Some(only)).map_err(|failure| failed(&failure))
-    }
-
-    fn bearing_on(
-        &self,
-        tenant: TenantId,
-        after: u64,
-        (from, to): TimeWindow,
-    ) -> Result<Vec<Range<u64>>, HistoryError> {
-        Projections::ranges_affecting(self, tenant, after, &(from..to)).map_err(|failure| failed(&failure))
-    }
-
-    fn search(
-        &self,
-        tenant: TenantId,
-        filter: &ExecutionFilter,
-        step: SearchStep,
-        reaches: &dyn Fn(TaskId) -> bool,
-    ) -> Result<Matches, HistoryError> {
-        Projections::search(self, tenant, filter, step, reaches).map_err(|failure| failed(&failure))
-    }
-
-    fn scan_executions(
-        &self,
-        tenant: TenantId,
-        filter: &ExecutionFilter,
-        before: Option<ExecutionId>,
-        reaches: &dyn Fn(TaskId) -> bool,
-    ) -> Result<ExecutionPage, HistoryError> {
-        Projections::scan_executions(self, tenant, filter, before, reaches)
-            .map_err(|failure| failed(&failure))
-    }
-
-    fn scan_oldest(
-        &self,
-        tenant: TenantId,
-        filter: &ExecutionFilter,
-        after: Option<ExecutionId>,
-        candidates: usize,
-        reaches: &dyn Fn(TaskId) -> bool,
-    ) -> Result<ExecutionPage, HistoryError> {
-        Projections::scan_oldest(self, tenant, filter, after, candidates, reaches)
-            .map_err(|failure| failed(&failure))
-    }
-
-    fn rows_of(&self, tenant: TenantId, matches: &[Match]) -> Result<Vec<Arc<ExecutionRow>>, HistoryError> {
-        Projections::rows_of(self, tenant, matches).map_err(|failure| failed(&failure))
-    }
-
-    fn count_causes(&self, tenant: TenantId, filter: &ExecutionFilter) -> Result<CauseCounts, HistoryError> {
-        Projections::count_causes(self, tenant, filter).map_err(|failure| failed(&failure))
-    }
-
-    fn before(&self, tenant: TenantId, at: Timestamp) -> Result<u64, HistoryError> {
-        Ok(self.log().first_at(tenant, at.into()).map_err(|error| failed(&error.into()))? - 1)
-    }
-
-    fn marked(
-        &self,
-        tenant: TenantId,
-        mark: &Mark,
-        range: Range<u64>,
-        is_newest_first: bool,
-    ) -> Result<MarkedPage, HistoryError> {
-        Projections::marked(self, tenant, mark, range, is_newest_first).map_err(|failure| failed(&failure))
-    }
-
-    fn read_ledger(
-        &self,
-        tenant: TenantId,
-        now: Timestamp,
-        read: &mut dyn FnMut(Reader<'_>),
-    ) -> Result<(), HistoryError> {
-        let is_current =
-            Projections::read_ledger(self, tenant, now, read).map_err(|failure| failed(&failure))?;
-        if is_current { Ok(()) } else { Err(HistoryError::Incomplete) }
-    }
-
-    fn ledger_tasks(
-        &self,
-        tenant: TenantId,
-        attention_at: Option<Timestamp>,
-        limit: usize,
-    ) -> Result<BTreeSet<TaskId>, HistoryError> {
-        Projections::ledger_tasks(self, tenant, attention_at, limit).map_err(|failure| failed(&failure))
-    }
-
-    fn statistics(&self, tenant: TenantId) -> Statistics {
-        Projections::statistics(self, tenant)
-    }
-
-    fn quarter_hour_aggregates(
-        &self,
-        tenant: TenantId,
-        (from, to): TimeWindow,
-    ) -> Result<Vec<(Timestamp, ExecutionAggregates)>, HistoryError> {
-        Projections::quarters(self, tenant, from, to).map_err(|failure| failed(&failure))
-    }
-
-    fn each_of_tasks(
-        &self,
-        tenant: TenantId,
-        tasks: &BTreeSet<TaskId>,
-        range: TimeWindow,
-        visit: &mut dyn FnMut(TaskId, Timestamp, &ExecutionMetrics),
-    ) -> Result<(), HistoryError> {
-        Projections::each_of_tasks(self, tenant, tasks, range, visit).map_err(|failure| failed(&failure))
-    }
-
-    fn collect<'a>(
-        &'a self,
-        tenant: TenantId,
-        range: TimeWindow,
-        collector: &'a mut RollupCollector<'_>,
-    ) -> BoxFuture<'a, Result<(), HistoryError>> {
-        async move {
-            Projections::collect(self, tenant, range, collector).await.map_err(|failure| failed(&failure))
-        }
-        .boxed()
-    }
-
-    fn has_more_executions(
-        &self,
-        tenant: TenantId,
-        tasks: &BTreeSet<TaskId>,
-        range: TimeWindow,
-        limit: usize,
-    ) -> Result<bool, HistoryError> {
-        Projections::has_more_executions(self, tenant, tasks.iter().copied(), range, limit)
-            .map_err(|failure| failed(&failure))
-    }
-
-    fn event_digest(
-        &self,
-        tenant: TenantId,
-        after: u64,
-        length: u64,
-    ) -> BoxFuture<'_, Result<Option<EventDigest>, HistoryError>> {
-        async move {
-            Projections::event_digest(self, tenant, after, length).await.map_err(|failure| failed(&failure))
-        }
-        .boxed()
-    }
-
-    fn failures(
-        &self,
-        tenant: TenantId,
-        range: TimeWindow,
-        limit: usize,
-    ) -> Result<Vec<(ExecutionId, TaskId)>, HistoryError> {
-        Projections::failures(self, tenant, range, limit).map_err(|failure| failed(&failure))
-    }
-
-    fn stream(
-        &self,
-        tenant: TenantId,
-        task: TaskId,
-        head: Option<Stream>,
-        after: u64,
-        limit: usize,
-    ) -> Result<StreamPage, HistoryError> {
-        let head = match head {
-            Some(head) => Some(head),
-            None => self.last_of_stream(tenant, task).map_err(|failure| failed(&failure))?,
-        };
-        let Some(head) = head else { return Ok(StreamPage::default()) };
-        Projections::stream(self, tenant, task, head, after, limit).map_err(|failure| failed(&failure))
-    }
-
-    fn events(&self, tenant: TenantId, query: &EventQuery) -> Result<EventPage, HistoryError> {
-        let EventQuery { after, limit, from, to } = *query;
-        Projections::events(self, tenant, after, limit, from, to).map_err(|error| damaged(&error))
-    }
-
-    fn synced(&self, index: u64) -> BoxFuture<'static, Result<(), HistoryError>> {
-        let synced = Projections::synced(self, index);
-        async move { synced.await.map_err(|error| HistoryError::Failed { detail: error.to_string() }) }
-            .boxed()
-    }
-
-    fn blocks(&self, tenant: TenantId, from: u64, most: usize) -> Result<Vec<StoredBlock>, HistoryError> {
-        let blocks = self.log().stored_blocks(tenant, from, most);
-        blocks.map_err(|error| unreadable(&error))
-    }
-
-    fn stored_bytes(&self, tenant: TenantId) -> u64 {
-        self.log().bytes_of(tenant)
-    }
-
-    fn begin(&self, tenant: TenantId) -> ChainHead {
-        self.log().begin(tenant)
-    }
-
-    fn hold(&self) -> PruneGuard {
-        self.log().hold()
-    }
-
-    fn damage(&self) -> Option<HistoryError> {
-        let mut open = self.open_damage().into_iter();
-        let (_, found) = open.find(|(part, _)| !matches!(part, DamagedPart::Output { .. }))?;
-        Some(HistoryError::Damaged { detail: format!("{}: {}", found.file, found.reason) })
-    }
-
-    fn fired_timer(
-        &self,
-        tenant: TenantId,
-        task: TaskId,
-        key: &str,
-        as_of: u64,
-    ) -> Result<Option<ExecutionId>, HistoryError> {
-        Projections::fired_timer(self, tenant, task, key, as_of).map_err(|failure| failed(&failure))
     }
 }
 

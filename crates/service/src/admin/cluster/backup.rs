@@ -1,6 +1,5 @@
 //! Backups of the whole cluster, which any node can serve.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_audit::backup::{Contents, Events};
@@ -21,7 +20,7 @@ const REPAIR_POLLS: u32 = 20;
 const REPAIR_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns a reader of this node's events for a backup.
-pub fn events_of(read_models: Arc<dyn ReadModels>) -> Events {
+pub fn events_of(read_models: ReadModels) -> Events {
     Box::new(move |tenant, after| {
         let query = EventQuery { after, limit: RECORDS_PER_BATCH, from: None, to: None };
         let mut page = read_models.events(tenant, &query);

@@ -1,7 +1,6 @@
 //! How long artifacts are kept. Their removal, their second copies and their list all ask here.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use escapement_base::identifier::{TaskId, TenantId};
 use escapement_base::timestamp::Span;
@@ -12,7 +11,7 @@ use crate::context::read_models::{ExecutionRow, HistoryError, ReadModels};
 
 /// The periods for one pass over many artifacts. Each task is looked up once.
 pub struct ArtifactRetention {
-    read_models: Arc<dyn ReadModels>,
+    read_models: ReadModels,
     /// `execution.keep_artifacts`.
     default: Span,
     known: Mutex<BTreeMap<(TenantId, TaskId), Span>>,

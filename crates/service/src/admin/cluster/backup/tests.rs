@@ -172,7 +172,7 @@ async fn a_scheduled_backup_that_fails_its_verification_replaces_no_other() {
     let intact = rotation.take(contents(&node).await.under(key()), &Default::default()).expect("verified");
 
     node.advance(1_000);
-    let read = super::events_of(std::sync::Arc::new(node.projections.clone()));
+    let read = super::events_of(crate::ReadModels::new(node.projections.clone()));
     let modified: Events = Box::new(move |tenant, after| {
         let mut records = read(tenant, after)?;
         records[0].header.actor = "mallory".into();
@@ -202,7 +202,7 @@ async fn an_unreadable_compaction_snapshot_fails_the_verification_and_an_encrypt
     let log = EventLog::open(files).expect("opens");
     node.projections.wait_folded(node.machine.applied()).await.expect("folded");
     let contents = || {
-        let events = super::events_of(std::sync::Arc::new(node.projections.clone()));
+        let events = super::events_of(crate::ReadModels::new(node.projections.clone()));
         Contents::freeze("test", node.service.now(), &node.machine, events, log.hold())
     };
 
