@@ -115,10 +115,10 @@ pub(super) fn snapshot_bytes(data: &Path) -> u64 {
 }
 
 /// Measures the history in a data directory. The compaction snapshot holds state, so its bytes do not count.
-pub(super) fn history_size(data: &Path, base_bytes: u64) -> HistorySize {
+pub(super) fn history_size(data: &Path, compaction_bytes: u64) -> HistorySize {
     let [events, output, store] =
         [EVENT_LOG, OUTPUT[0], READ_MODELS[0]].map(|name| disk_usage(&data.join(name)));
-    HistorySize { files: events.saturating_sub(base_bytes) + output, store }
+    HistorySize { files: events.saturating_sub(compaction_bytes) + output, store }
 }
 
 #[cfg(test)]

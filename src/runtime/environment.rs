@@ -134,7 +134,7 @@ pub(super) fn build_environment(
         clock,
         entropy,
         callbacks,
-        room: disk_space,
+        disk_space,
         executors: Box::new(make),
         artifacts: Some(artifacts),
         slots,

@@ -318,8 +318,9 @@ impl EventRetention {
 
     async fn prune_excess(&self, limit: &mut HistoryLimit) -> Result<(), Box<dyn std::error::Error>> {
         let data = self.data.clone();
-        let base_bytes = self.projections.log().base().map_or(0, |base| base.bytes());
-        let size = web::block(move || history_size(&data, base_bytes)).await?;
+        let snapshot_bytes =
+            self.projections.log().compaction_snapshot().map_or(0, |snapshot| snapshot.bytes());
+        let size = web::block(move || history_size(&data, snapshot_bytes)).await?;
         let Some(excess) = limit.excess(SystemClock.monotonic(), size) else { return Ok(()) };
 
         // A node that is starting or partitioned may not know the latest legal holds.

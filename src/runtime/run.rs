@@ -287,7 +287,7 @@ async fn serve(
         storage: storage.clone(),
         files: Arc::new(files),
         log_runtime: Some(log_runtime.handle().clone()),
-        surroundings: build_environment(
+        environment: build_environment(
             &config,
             &node_config,
             credentials,

@@ -154,7 +154,7 @@ async fn serve(
         files: Arc::new(MemoryFiles::default()),
         log_runtime: None,
         // The executors keep the system's clock, so output shows when it was written.
-        surroundings: NodeEnvironment { clock, ..reporting(environment, events.clone()) },
+        environment: NodeEnvironment { clock, ..reporting(environment, events.clone()) },
     };
     let node = Node::start_with_lease(dependencies, config.execution.lease).await?;
     let _server =

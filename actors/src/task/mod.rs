@@ -61,7 +61,7 @@ pub struct TaskRouterDependencies {
     /// Whether this node may stamp.
     pub clocks: Arc<ClockWatch>,
     /// Checks for enough free disk space for new work.
-    pub room: Arc<DiskSpaceWatch>,
+    pub disk_space: Arc<DiskSpaceWatch>,
     /// Receives the number of active task actors.
     pub observer: Arc<dyn Observer>,
     /// How long a task's actor outlives its last command, such as [`IDLE`].

@@ -32,13 +32,13 @@ pub(super) struct Proposer {
     log: Arc<dyn Log>,
     machine: Arc<LocalReplica>,
     clocks: Arc<ClockWatch>,
-    room: Arc<DiskSpaceWatch>,
+    disk_space: Arc<DiskSpaceWatch>,
 }
 
 impl Proposer {
     pub(super) fn new(dependencies: &TaskRouterDependencies) -> Self {
-        let TaskRouterDependencies { log, machine, clocks, room, .. } = dependencies.clone();
-        Self { log, machine, clocks, room }
+        let TaskRouterDependencies { log, machine, clocks, disk_space, .. } = dependencies.clone();
+        Self { log, machine, clocks, disk_space }
     }
 
     pub(super) fn machine(&self) -> &LocalReplica {
@@ -88,7 +88,7 @@ impl Proposer {
         origin: Origin,
         request: Request,
     ) -> Result<CommandResponse, SubmitError> {
-        if matches!(origin, Origin::Client(_)) && adds_work(&request) && self.room.is_exhausted() {
+        if matches!(origin, Origin::Client(_)) && adds_work(&request) && self.disk_space.is_exhausted() {
             return Err(SubmitError::NoRoom);
         }
         let limit =

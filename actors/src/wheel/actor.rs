@@ -215,7 +215,7 @@ impl WheelActor {
     }
 
     fn propose_fires(&mut self, ctx: &mut Context<Self>) {
-        if self.dependencies.room.is_exhausted() {
+        if self.dependencies.disk_space.is_exhausted() {
             self.running_wheel.iter_mut().for_each(|wheel| wheel.discard_plans(&self.dependencies));
             return;
         }
@@ -249,7 +249,7 @@ impl WheelActor {
     /// When the next timer of a client can be proposed.
     fn next_timer(&self) -> Option<Timestamp> {
         let is_blocked =
-            self.running_wheel.as_ref()?.timers_in_flight || self.dependencies.room.is_exhausted();
+            self.running_wheel.as_ref()?.timers_in_flight || self.dependencies.disk_space.is_exhausted();
         if is_blocked { None } else { self.dependencies.machine.read(ClusterState::next_timer) }
     }
 
@@ -431,7 +431,7 @@ impl WheelActor {
         // due since the last check and is checked again.
         let full = running_wheel.fires_in_flight >= FIRES_IN_FLIGHT_MAX
             || running_wheel.waits_in_flight >= WAITS_IN_FLIGHT_MAX;
-        let disk_full = self.dependencies.room.is_exhausted();
+        let disk_full = self.dependencies.disk_space.is_exhausted();
         let deadline = match deadline <= now {
             true if disk_full => now.plus(DISK_FULL_POLL),
             true if full => Timestamp::MAX,

@@ -61,7 +61,7 @@ pub struct WheelDependencies {
     /// Whether this node may stamp.
     pub clocks: Arc<ClockWatch>,
     /// Checks for enough free disk space. Nothing fires without it.
-    pub room: Arc<DiskSpaceWatch>,
+    pub disk_space: Arc<DiskSpaceWatch>,
     /// Receives metrics.
     pub observer: Arc<dyn Observer>,
     /// Plans the tasks whose schedules can take long.

@@ -232,13 +232,13 @@ impl TestCluster {
         let log = FakeLog::new(id, self.shared.clone());
         let machine = self.shared.machine.clone();
         let disk = Arc::new(FakeDisk::default());
-        let room = DiskSpaceWatch::new(disk.clone(), clock.clone(), None);
+        let disk_space = DiskSpaceWatch::new(disk.clone(), clock.clone(), None);
         let router = TaskRouter::start(TaskRouterDependencies {
             log: log.clone(),
             machine: machine.clone(),
             clock: clock.clone(),
             clocks: clocks.clone(),
-            room: room.clone(),
+            disk_space: disk_space.clone(),
             observer: Arc::new(NoopObserver),
             idle: Duration::from_secs(30),
         });
@@ -254,7 +254,7 @@ impl TestCluster {
             machine: machine.clone(),
             clock: clock.clone(),
             clocks: clocks.clone(),
-            room: room.clone(),
+            disk_space: disk_space.clone(),
             observer: Arc::new(NoopObserver),
             pool: Pool::Inline,
             // The next node always has newer data.

@@ -107,7 +107,7 @@ async fn measure(what: &str, definition: Definition, next: Timestamp) {
     let log = Arc::new(NullLog { leadership, bytes: bytes.clone(), commands: commands.clone() });
     let clocks = ClockWatch::new(NodeId(1), clock.clone());
     clocks.count([NodeId(1)].into());
-    let room = DiskSpaceWatch::new(Arc::new(UnlimitedDisk), clock.clone(), None);
+    let disk_space = DiskSpaceWatch::new(Arc::new(UnlimitedDisk), clock.clone(), None);
     let observer = Arc::new(NoopObserver);
     let zone_data = Arc::new(|| zone_data_version().into());
     let _wheel = WheelHandle::start(WheelDependencies {
@@ -115,7 +115,7 @@ async fn measure(what: &str, definition: Definition, next: Timestamp) {
         machine,
         clock,
         clocks,
-        room,
+        disk_space,
         observer,
         pool: Pool::Inline,
         zone_data,

@@ -85,8 +85,8 @@ impl Evidence {
             history.read(&record.map_err(|error| archive.broken(error))?.event, decision);
         }
         if history.definition.is_none()
-            && let base = Seed::base_state(log.base().as_deref())?
-            && let Some(seed) = Seed::in_archive(archive, base.as_ref(), header.tenant)?
+            && let snapshot = Seed::snapshot_state(log.compaction_snapshot().as_deref())?
+            && let Some(seed) = Seed::in_archive(archive, snapshot.as_ref(), header.tenant)?
         {
             history.offer(seed.state.task(seed.tenant, decision.task).map(|task| &task.definition), decision);
         }

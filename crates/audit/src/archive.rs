@@ -17,7 +17,7 @@ use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::{ChainHead, Hash};
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tenants::shard::{ShardFact, original_of};
-use escapement_history::event_log::{EventLog, StoredBase};
+use escapement_history::event_log::{EventLog, StoredSnapshot};
 use escapement_history::persistence::{Failure, HashChainError};
 use escapement_history::ports::{Files, Storage};
 use escapement_history::projection::checkpoints;
@@ -234,9 +234,9 @@ impl Archive {
         }
         let log = log.known_to_end_at(heads);
         let mut names = BTreeMap::from([(TenantId::CLUSTER, Arc::from(CLUSTER_TENANT))]);
-        if let Some(base) = log.base() {
+        if let Some(snapshot) = log.compaction_snapshot() {
             names.extend(
-                (0..).map(TenantId).zip(base.header().chains.iter().map(|chain| chain.tenant.clone())),
+                (0..).map(TenantId).zip(snapshot.header().chains.iter().map(|chain| chain.tenant.clone())),
             );
         }
         // An error in the cluster's hash chain is reported when it is read; tenants added after it are shown
@@ -248,7 +248,7 @@ impl Archive {
                 names.insert(number, name);
             }
         }
-        let let_go_through = log.base().map_or(0, |base| base.header().log_index);
+        let let_go_through = log.compaction_snapshot().map_or(0, |snapshot| snapshot.header().log_index);
         let incomplete_entry = OnceLock::new();
         Ok(Self {
             log,
@@ -268,13 +268,13 @@ impl Archive {
     pub fn fetched(
         storage: Arc<dyn Storage>,
         known: &FetchedLogInfo<'_>,
-        base: Option<StoredBase>,
+        snapshot: Option<StoredSnapshot>,
         place: Box<dyn Send>,
     ) -> Self {
         let chains =
             known.chains.iter().map(|chain| (chain.tenant, (chain.begin, chain.head))).collect_tree();
         let names = known.chains.iter().map(|chain| (chain.tenant, chain.name.clone())).collect_tree();
-        let log = EventLog::between(storage, chains, base);
+        let log = EventLog::between(storage, chains, snapshot);
         let FetchedLogInfo { whole, state, let_go_through, .. } = *known;
         let has_checkpoints = false;
         let incomplete_entry = OnceLock::new();

@@ -84,7 +84,7 @@ pub struct NodeDependencies {
     /// The runtime for the Raft log. If absent, the caller's `LocalSet`.
     pub log_runtime: Option<Handle>,
     /// The actors' dependencies.
-    pub surroundings: NodeEnvironment,
+    pub environment: NodeEnvironment,
 }
 
 /// The external dependencies of a node's actors.
@@ -96,7 +96,7 @@ pub struct NodeEnvironment {
     /// Handles callbacks from targets, which the executors wait for.
     pub callbacks: Callbacks,
     /// Monitors free space on the data disk.
-    pub room: Arc<DiskSpaceWatch>,
+    pub disk_space: Arc<DiskSpaceWatch>,
     /// Creates the executors. Called after the read models are open, because housekeeping needs them.
     pub executors: ExecutorsFactory,
     /// Stores artifacts. A node without it has none.
@@ -229,7 +229,7 @@ impl Node {
     /// As [`Node::start`].
     #[boxed(?Send)]
     pub async fn start_after(
-        prelude: Option<SimulatedPast>,
+        simulate_past: Option<SimulatedPast>,
         dependencies: NodeDependencies,
         lease: Duration,
     ) -> Result<Self, AssemblyError> {
@@ -243,7 +243,7 @@ impl Node {
             storage,
             files,
             log_runtime,
-            surroundings: environment,
+            environment,
         } = dependencies;
         let has_quarantine = files.has_quarantine();
         let projections = Projections::start(machine.clone(), storage, files)?;
@@ -261,9 +261,9 @@ impl Node {
         if has_quarantine {
             check_ends(&group, &machine, &projections).await?;
         }
-        if let Some(prelude) = prelude
+        if let Some(simulate_past) = simulate_past
             && group.pristine().await
-            && let Some(past) = prelude(Arc::new(OutputCapture(projections.output().clone()))).await
+            && let Some(past) = simulate_past(Arc::new(OutputCapture(projections.output().clone()))).await
             && let Err(error) = simulated_past::commit(past, &machine, &group, &*transport, &formation).await
         {
             tracing::error!(error, "the node's history is incomplete");
@@ -389,13 +389,13 @@ struct Core {
 impl Core {
     /// Starts the handlers for requests to the leader, both from this node and from peers.
     fn start_peer_handler(&self, environment: &NodeEnvironment, lease: Duration) -> Arc<PeerRpcHandler> {
-        let NodeEnvironment { clock, observer, callbacks, room: disk_space, .. } = environment;
+        let NodeEnvironment { clock, observer, callbacks, disk_space, .. } = environment;
         let router = TaskRouter::start(TaskRouterDependencies {
             log: self.log.clone(),
             machine: self.machine.clone(),
             clock: clock.clone(),
             clocks: self.clocks.clone(),
-            room: disk_space.clone(),
+            disk_space: disk_space.clone(),
             observer: observer.clone(),
             idle: IDLE,
         });
@@ -448,7 +448,7 @@ impl Core {
             divergence,
             ..
         } = self;
-        let NodeEnvironment { clock, entropy, room: disk_space, executors, slots, offers, observer, .. } =
+        let NodeEnvironment { clock, entropy, disk_space, executors, slots, offers, observer, .. } =
             environment;
         let executors = executors(&projections, &service).map_err(AssemblyError::Executors)?;
         let handover = DiskHandover {
@@ -461,7 +461,7 @@ impl Core {
             machine: machine.clone(),
             clock: clock.clone(),
             clocks: clocks.clone(),
-            room: disk_space,
+            disk_space,
             observer: observer.clone(),
             pool: environment.pool,
             zone_data: Arc::new(|| zone_data_version().into()),
@@ -551,7 +551,7 @@ impl Core {
             output: self.projections.output().clone(),
             artifacts: environment.artifacts.clone(),
             machine: self.machine.clone(),
-            disk_space: environment.room.clone(),
+            disk_space: environment.disk_space.clone(),
             writing: tokio::sync::Mutex::default(),
         };
         NodeOutputs::new(
@@ -588,7 +588,7 @@ impl Core {
                 formation: self.formation.clone(),
                 group: self.group.clone(),
                 history_guard: self.history_guard.clone(),
-                disk_space: environment.room.clone(),
+                disk_space: environment.disk_space.clone(),
                 samples: peers.samples.clone(),
                 warnings: environment.warnings.clone(),
                 configuration: environment.configuration.clone(),

@@ -26,12 +26,12 @@ pub(crate) struct PeerHistory {
     /// If set, the only member to query. Its blocks are for a repair, which needs them unpacked.
     only: Option<u64>,
     /// The member whose compaction snapshot is being fetched, and that snapshot's log index.
-    base: Arc<Mutex<Option<(u64, u64)>>>,
+    snapshot: Arc<Mutex<Option<(u64, u64)>>>,
 }
 
 impl PeerHistory {
     pub(crate) fn new(node: NodeId, group: Group, transport: Arc<dyn Transport>) -> Self {
-        Self { node, group, transport, turn: AtomicUsize::new(0), only: None, base: Arc::default() }
+        Self { node, group, transport, turn: AtomicUsize::new(0), only: None, snapshot: Arc::default() }
     }
 
     /// Queries one member only.
@@ -72,19 +72,19 @@ impl History for PeerHistory {
         })
     }
 
-    fn fetch_base(&self, piece: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>> {
-        let begun = self.base.lock().filter(|_| piece > 0);
+    fn fetch_snapshot(&self, piece: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>> {
+        let begun = self.snapshot.lock().filter(|_| piece > 0);
         let peer = begun.map_or_else(|| self.next_peer(), |(peer, _)| Ok(peer));
         let request = PeerRequest::Base { of: begun.map(|(_, of)| of), piece, since: Since };
         let request = Bytes::from(request.encode());
         let transport = self.transport.clone();
-        let base = self.base.clone();
+        let snapshot = self.snapshot.clone();
         Box::pin(async move {
             let peer = peer?;
             let reply = transport.request(peer, request, FETCH_TIMEOUT).await.map_err(io::Error::other)?;
             match Reply::decode(&reply).map_err(io::Error::other)? {
                 Reply::Base { piece: Ok(Some((of, piece))), .. } => {
-                    *base.lock() = Some((peer, of));
+                    *snapshot.lock() = Some((peer, of));
                     Ok(Some(piece.into()))
                 }
                 Reply::Base { piece: Ok(None), .. } => Ok(None),

@@ -79,13 +79,17 @@ pub(crate) struct PeerRpcHandler {
 }
 
 /// A piece of the compaction snapshot of this node's event log.
-fn base_piece(projections: &Projections, of: Option<u64>, piece: u64) -> io::Result<Option<(u64, Vec<u8>)>> {
-    let Some(base) = projections.log().base() else { return Ok(None) };
-    let log_index = base.header().log_index;
+fn snapshot_piece(
+    projections: &Projections,
+    of: Option<u64>,
+    piece: u64,
+) -> io::Result<Option<(u64, Vec<u8>)>> {
+    let Some(snapshot) = projections.log().compaction_snapshot() else { return Ok(None) };
+    let log_index = snapshot.header().log_index;
     if of.is_some_and(|of| of != log_index) {
         return Err(io::Error::other("the compaction snapshot was replaced during the transfer"));
     }
-    Ok(base.piece(piece)?.map(|piece| (log_index, piece)))
+    Ok(snapshot.piece(piece)?.map(|piece| (log_index, piece)))
 }
 
 impl PeerService for PeerRpcHandler {
@@ -129,7 +133,7 @@ impl PeerService for PeerRpcHandler {
                         .map_err(|error| error.to_string()),
                 ),
                 PeerRequest::Base { of, piece, since } => {
-                    let piece = base_piece(&projections, of, piece).map_err(|error| error.to_string());
+                    let piece = snapshot_piece(&projections, of, piece).map_err(|error| error.to_string());
                     Reply::Base { piece, since }
                 }
                 PeerRequest::Callback { execution, token, message } => {

@@ -303,6 +303,6 @@ impl Repairer {
 fn kind_of(part: DamagedPart) -> FileKind {
     match part {
         DamagedPart::Output { .. } => FileKind::Output,
-        DamagedPart::Events { .. } | DamagedPart::Base => FileKind::EventLog,
+        DamagedPart::Events { .. } | DamagedPart::CompactionSnapshot => FileKind::EventLog,
     }
 }

@@ -384,7 +384,7 @@ impl TestNode {
             machine: machine.clone(),
             clock: clock.clone(),
             clocks,
-            room: DiskSpaceWatch::new(Arc::new(UnlimitedDisk), clock.clone(), None),
+            disk_space: DiskSpaceWatch::new(Arc::new(UnlimitedDisk), clock.clone(), None),
             observer: Arc::new(NoopObserver),
             idle: IDLE,
         });

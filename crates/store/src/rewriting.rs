@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use escapement_boxed::boxed;
 use escapement_history::ports::{Cipher as _, Files, Storage as _, Tree, Write};
-use escapement_history::projection::{encrypt_files, invalidate_output_index, rewrite_base};
+use escapement_history::projection::{encrypt_files, invalidate_output_index, rewrite_snapshot};
 use escapement_raft::DataDirectory;
 use escapement_security::DataKeys;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -92,7 +92,7 @@ pub async fn remove_residual_data(
     directory.rewrite(exchange).await.map_err(disk_error("the replicated log"))?;
     rewrite_storage(data, keys, Vec::new()).await?;
     let files: Arc<dyn Files> = Arc::new(DiskFiles::below(data).encrypted_with(keys.cloned()));
-    rewrite_base(&files).and_then(|()| files.destroy_retired_keys(None)).map_err(&failed)?;
+    rewrite_snapshot(&files).and_then(|()| files.destroy_retired_keys(None)).map_err(&failed)?;
     erase_quarantine(data).map_err(&failed)?;
     fs::remove_file(data.join(RESIDUAL_DATA_MARKER)).map_err(&failed)
 }

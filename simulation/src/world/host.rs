@@ -326,9 +326,9 @@ impl StartInputs {
             storage: Arc::new(storage),
             files: Arc::new(self.files.open()),
             log_runtime: None,
-            surroundings: NodeEnvironment {
+            environment: NodeEnvironment {
                 artifacts: Some(Arc::new(super::test_results::DerivedArtifacts)),
-                room: DiskSpaceWatch::new(Arc::new(UnlimitedDisk), self.clock.clone(), None),
+                disk_space: DiskSpaceWatch::new(Arc::new(UnlimitedDisk), self.clock.clone(), None),
                 clock: self.clock,
                 entropy,
                 callbacks,

@@ -500,7 +500,7 @@ fn stored_records(storage: &dyn Storage) -> io::Result<BTreeMap<String, String>>
     for tree in Tree::DERIVED.into_iter().filter(|tree| *tree != Tree::Checkpoints) {
         let records = dump(storage, tree)?
             .into_iter()
-            .filter(|(key, _)| tree != Tree::Quarters || !key.starts_with(b"cache"))
+            .filter(|(key, _)| tree != Tree::QuarterHours || !key.starts_with(b"cache"))
             .filter(|(key, _)| {
                 !(key.starts_with(b"ledger") && key.len() == LEDGER_POSITION_BYTES && key.ends_with(&[0]))
             });

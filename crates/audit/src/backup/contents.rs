@@ -20,7 +20,7 @@ use escapement_domain::state::ClusterState;
 use escapement_domain::state::snapshot::Snapshot;
 use escapement_history::event_log::{PruneGuard, pack};
 use escapement_history::pieces::{PieceReader, PieceWriter};
-use escapement_history::projection::read_base;
+use escapement_history::projection::read_snapshot;
 use escapement_security::{DataKeys, Vault, WrappedKeys};
 use tokio_util::sync::CancellationToken;
 
@@ -153,14 +153,21 @@ impl Contents {
         let chains: Vec<ChainHead> = state.tenants().iter().map(|tenant| tenant.head).collect();
         let tenants = (0..).map(TenantId).take(chains.len());
         write_state(&mut writer, state, must_decode)?;
-        if let Some(base) = hold.base() {
+        if let Some(compaction_snapshot) = hold.compaction_snapshot() {
             let mut numbers = 0..;
-            let mut next = || base.piece(numbers.next().unwrap_or(u64::MAX));
-            let decode: Decode = |from| read_base(from).map(drop).map_err(|error| unreadable(&error));
-            write_pieces(&mut writer, SectionKind::Base, &mut next, must_decode.then_some(decode))?;
+            let mut next = || compaction_snapshot.piece(numbers.next().unwrap_or(u64::MAX));
+            let decode: Decode = |from| read_snapshot(from).map(drop).map_err(|error| unreadable(&error));
+            write_pieces(
+                &mut writer,
+                SectionKind::CompactionSnapshot,
+                &mut next,
+                must_decode.then_some(decode),
+            )?;
         }
         for ((tenant, head), arrived_after) in (0..).map(TenantId).zip(chains).zip(arrived_after) {
-            let pruned = hold.base().map(|base| base.header().chain(tenant).0);
+            let pruned = hold
+                .compaction_snapshot()
+                .map(|compaction_snapshot| compaction_snapshot.header().chain(tenant).0);
             let begin = pruned.filter(|pruned| pruned.sequence > 0).unwrap_or(arrived_after);
             write_chain(&mut writer, tenant, begin, head, &events)?;
         }

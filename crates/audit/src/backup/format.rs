@@ -45,7 +45,7 @@ pub enum SectionKind {
     /// Empty; the last section.
     End = 4,
     /// The next piece of the compaction snapshot, if older events were pruned.
-    Base = 5,
+    CompactionSnapshot = 5,
     /// The key that encrypts the following sections, wrapped by the master key.
     Key = 6,
     /// Empty; the backup has the output and artifacts of attempts.
@@ -63,7 +63,7 @@ impl SectionKind {
         Self::State,
         Self::Events,
         Self::End,
-        Self::Base,
+        Self::CompactionSnapshot,
         Self::Key,
         Self::HasFiles,
         Self::File,

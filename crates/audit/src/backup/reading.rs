@@ -16,11 +16,11 @@ use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::{ChainHead, Record};
 use escapement_domain::state::ClusterState;
 use escapement_domain::state::snapshot::SnapshotError;
-use escapement_history::event_log::{BaseHeader, NewBase, arrival_begin, pack, unpack};
+use escapement_history::event_log::{NewSnapshot, SnapshotHeader, arrival_begin, pack, unpack};
 use escapement_history::persistence::{HashChainError, HashChainErrorKind};
 use escapement_history::pieces::PieceReader;
 use escapement_history::ports::{Cipher, Files};
-use escapement_history::projection::read_base;
+use escapement_history::projection::read_snapshot;
 use escapement_security::{DataKeys, Vault, WrappedKeys, WrappedKeysError};
 
 use super::attempt_files::AttemptFile;
@@ -109,8 +109,8 @@ pub struct Backup {
     keys: Option<DataKeys>,
     state: Vec<SectionLocation>,
     /// The compaction snapshot that replaces pruned events, and its header.
-    base: Vec<SectionLocation>,
-    heading: BaseHeader,
+    compaction_snapshot: Vec<SectionLocation>,
+    heading: SnapshotHeader,
     /// The blocks of each tenant, by the sequence of their first record.
     chains: BTreeMap<TenantId, BTreeMap<u64, SectionLocation>>,
     /// The files of parameters, and the output and artifacts of attempts if `has_files`.
@@ -150,7 +150,7 @@ impl Backup {
             (first.kind == SectionKind::Manifest).then(|| Manifest::read(&first.content)).flatten();
         let manifest = manifest.ok_or(BackupError::Disordered("it has no valid manifest"))?;
         let mut state = Vec::new();
-        let mut base = Vec::new();
+        let mut compaction_snapshot = Vec::new();
         let (mut wrapped, mut files, mut has_files) = (None, Vec::new(), false);
         let mut chains = BTreeMap::<_, BTreeMap<_, _>>::new();
         loop {
@@ -159,7 +159,7 @@ impl Backup {
                 SectionLocation { kind: section.kind, at: section.at, bytes: section.content.len() };
             match section.kind {
                 SectionKind::State => state.push(location),
-                SectionKind::Base => base.push(location),
+                SectionKind::CompactionSnapshot => compaction_snapshot.push(location),
                 SectionKind::HasFiles => has_files = true,
                 SectionKind::File => files.push(location),
                 SectionKind::Events => {
@@ -182,7 +182,18 @@ impl Backup {
         }
         drop(reader);
         let (keys, heading) = Default::default();
-        let backup = Self { file, manifest, wrapped, keys, state, base, heading, chains, files, has_files };
+        let backup = Self {
+            file,
+            manifest,
+            wrapped,
+            keys,
+            state,
+            compaction_snapshot,
+            heading,
+            chains,
+            files,
+            has_files,
+        };
         if backup.wrapped.is_some() { Ok(backup) } else { backup.with_heading() }
     }
 
@@ -207,8 +218,8 @@ impl Backup {
     }
 
     fn with_heading(mut self) -> Result<Self, BackupError> {
-        if !self.base.is_empty() {
-            let heading = BaseHeader::read(&mut self.contents(&self.base))?;
+        if !self.compaction_snapshot.is_empty() {
+            let heading = SnapshotHeader::read(&mut self.contents(&self.compaction_snapshot))?;
             self.heading = heading;
         }
         Ok(self)
@@ -232,26 +243,26 @@ impl Backup {
     ///
     /// # Errors
     /// [`BackupError`] when it cannot be read.
-    pub(super) fn begin(&self) -> Result<(&BaseHeader, ClusterState), BackupError> {
-        if self.base.is_empty() {
+    pub(super) fn begin(&self) -> Result<(&SnapshotHeader, ClusterState), BackupError> {
+        if self.compaction_snapshot.is_empty() {
             return Ok((&self.heading, ClusterState::default()));
         }
-        let read = read_base(&mut self.contents(&self.base));
+        let read = read_snapshot(&mut self.contents(&self.compaction_snapshot));
         let (_, replica) =
             read.map_err(|failure| io::Error::new(io::ErrorKind::InvalidData, failure.to_string()))?;
         Ok((&self.heading, replica))
     }
 
     /// Writes the compaction snapshot, if any, to a node's files.
-    pub(super) fn put_base(&self, files: Arc<dyn Files>) -> io::Result<()> {
-        if self.base.is_empty() {
+    pub(super) fn put_snapshot(&self, files: Arc<dyn Files>) -> io::Result<()> {
+        if self.compaction_snapshot.is_empty() {
             return Ok(());
         }
-        let mut base = NewBase::begin(files);
-        for location in &self.base {
-            base.put(&self.read(*location)?)?;
+        let mut compaction_snapshot = NewSnapshot::begin(files);
+        for location in &self.compaction_snapshot {
+            compaction_snapshot.put(&self.read(*location)?)?;
         }
-        base.publish().map(drop)
+        compaction_snapshot.publish().map(drop)
     }
 
     /// Reads several sections as one stream.

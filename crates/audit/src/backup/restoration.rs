@@ -142,7 +142,7 @@ pub async fn restore(
     let at = state.logged();
     let machine = Arc::new(LocalReplica::default());
     machine.replace(log_index, state);
-    backup.put_base(files.clone())?;
+    backup.put_snapshot(files.clone())?;
     let read_models = Projections::start(machine.clone(), storage, files)?;
     fill(&read_models, backup.clone(), &machine, progress).await?;
     let (stamp, format) = (Stamp::from(options.now), extras.format.unwrap_or(codec::VERSION));
@@ -292,14 +292,14 @@ impl Backup {
             return Err(RestoreError::Until(error.to_string()));
         }
         let chains = self.tenants().map(|tenant| {
-            let (_, base_head) = heading.chain(tenant);
+            let (_, snapshot_head) = heading.chain(tenant);
             let is_known = move |record: &Result<Record, BackupError>| {
-                record.as_ref().is_ok_and(|record| record.header.sequence <= base_head.sequence)
+                record.as_ref().is_ok_and(|record| record.header.sequence <= snapshot_head.sequence)
             };
             (tenant, self.records(tenant).skip_while(is_known))
         });
         let replayed =
-            fold(Replayed::from_base(heading, begin), Merged::of(chains)?, Some(until), |_, _| {})?;
+            fold(Replayed::from_snapshot(heading, begin), Merged::of(chains)?, Some(until), |_, _| {})?;
         if replayed.records == 0 {
             return Err(RestoreError::Until("there are no events up to that point".into()));
         }
@@ -382,7 +382,7 @@ impl History for BackupHistory {
     }
 
     /// The compaction snapshot was written before fetching began.
-    fn fetch_base(&self, _: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>> {
+    fn fetch_snapshot(&self, _: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>> {
         Box::pin(std::future::ready(Ok(None)))
     }
 }

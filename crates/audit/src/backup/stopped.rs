@@ -80,8 +80,8 @@ pub fn rescue(
 /// The last log entry that has a record in the event log. An error in a hash chain is reported by the replay.
 fn last_entry(log: &EventLog) -> u64 {
     let last = log.heads().into_iter().filter_map(|(tenant, head)| log.record(tenant, head.sequence).ok()?);
-    let of_base = log.base().map(|base| base.header().log_index);
-    last.map(|record| record.header.log_index).chain(of_base).max().unwrap_or(0)
+    let of_snapshot = log.compaction_snapshot().map(|snapshot| snapshot.header().log_index);
+    last.map(|record| record.header.log_index).chain(of_snapshot).max().unwrap_or(0)
 }
 
 type RecordsByTenant = BTreeMap<TenantId, Vec<Record>>;

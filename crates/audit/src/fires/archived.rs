@@ -47,9 +47,9 @@ pub fn archived_fires(
     let only = options.tenant.as_deref().map(|name| archive.number(name)).transpose()?;
     let heads = log.heads();
     let total = heads.iter().map(|(tenant, head)| head.sequence - log.begin(*tenant).sequence).sum();
-    let base = Seed::base_state(log.base().as_deref())?;
+    let snapshot = Seed::snapshot_state(log.compaction_snapshot().as_deref())?;
     let mut done = 0;
-    let mut as_of = base.as_ref().map_or(Timestamp::MIN, |state| state.logged());
+    let mut as_of = snapshot.as_ref().map_or(Timestamp::MIN, |state| state.logged());
     let mut ledgers = Vec::new();
     for tenant in heads.into_keys() {
         let mut ledger = FireReconciler::new(options.range, options.task, FIRES_MAX);
@@ -58,7 +58,7 @@ pub fn archived_fires(
         let is_wanted =
             tenant != TenantId::CLUSTER && only.map_or(!archive.is_copy(tenant), |only| only == tenant);
         let mut first = 1;
-        if is_wanted && let Some(seed) = Seed::in_archive(archive, base.as_ref(), tenant)? {
+        if is_wanted && let Some(seed) = Seed::in_archive(archive, snapshot.as_ref(), tenant)? {
             ledger.begin(seed.tenant, &seed.state)?;
             timers.begin(seed.tenant, &seed.state)?;
             first = seed.after + 1;

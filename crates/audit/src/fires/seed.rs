@@ -11,9 +11,9 @@ use escapement_domain::messages::record::Record;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::rules::shards::EXTRACTED;
 use escapement_domain::tenants::shard::{Place, ShardFact, decompress_part, original_of};
-use escapement_history::event_log::StoredBase;
+use escapement_history::event_log::StoredSnapshot;
 use escapement_history::persistence::Failure;
-use escapement_history::projection::read_base;
+use escapement_history::projection::read_snapshot;
 
 use crate::archive::{Archive, AuditError};
 
@@ -33,8 +33,10 @@ impl Seed {
     ///
     /// # Errors
     /// [`Failure`] if it is unreadable.
-    pub fn base_state(base: Option<&StoredBase>) -> Result<Option<Arc<ClusterState>>, Failure> {
-        base.map(|base| read_base(&mut base.contents()).map(|(_, state)| Arc::new(state))).transpose()
+    pub fn snapshot_state(snapshot: Option<&StoredSnapshot>) -> Result<Option<Arc<ClusterState>>, Failure> {
+        snapshot
+            .map(|snapshot| read_snapshot(&mut snapshot.contents()).map(|(_, state)| Arc::new(state)))
+            .transpose()
     }
 
     /// Finds a tenant's seed; `None` if its records are read from the first. `records` are its stored records, of
@@ -43,25 +45,25 @@ impl Seed {
     /// # Errors
     /// [`Failure`] if a record or the received state is unreadable.
     pub fn find(
-        base: Option<&Arc<ClusterState>>,
+        snapshot: Option<&Arc<ClusterState>>,
         tenant: TenantId,
         pruned_through: u64,
         records: impl Iterator<Item = Result<Record, Failure>>,
     ) -> Result<Option<Self>, Failure> {
-        let name = base.and_then(|state| state.tenant_name(tenant));
-        let in_base = name.and(base).map(|state| Self {
+        let name = snapshot.and_then(|state| state.tenant_name(tenant));
+        let in_snapshot = name.and(snapshot).map(|state| Self {
             state: state.clone(),
             tenant,
             after: state.head(tenant).sequence,
         });
         let moving = name.and_then(|name| original_of(name));
-        if in_base.is_some() && moving.is_none() {
-            return Ok(in_base);
+        if in_snapshot.is_some() && moving.is_none() {
+            return Ok(in_snapshot);
         }
         if pruned_through == 0 {
             return Ok(None);
         }
-        if let Some((state, name)) = base.zip(moving)
+        if let Some((state, name)) = snapshot.zip(moving)
             && let (Place::HandedOver(departure), Some(frozen)) = (state.place(name), state.frozen(name))
             && departure.number == tenant
         {
@@ -69,18 +71,18 @@ impl Seed {
             let after = departure.head.sequence.saturating_sub(1).max(pruned_through);
             return Ok(Some(Self { state: frozen.clone(), tenant: EXTRACTED, after }));
         }
-        Ok(Self::at_takeover(records)?.or(in_base))
+        Ok(Self::at_takeover(records)?.or(in_snapshot))
     }
 
     /// As [`Seed::find`], for a tenant in an archive.
     pub fn in_archive(
         archive: &Archive,
-        base: Option<&Arc<ClusterState>>,
+        snapshot: Option<&Arc<ClusterState>>,
         tenant: TenantId,
     ) -> Result<Option<Self>, AuditError> {
         let log = archive.log();
         let records = log.walk_from(tenant, 1).map(|record| record.map_err(Failure::from));
-        Ok(Self::find(base, tenant, log.begin(tenant).sequence, records)?)
+        Ok(Self::find(snapshot, tenant, log.begin(tenant).sequence, records)?)
     }
 
     fn at_takeover(records: impl Iterator<Item = Result<Record, Failure>>) -> Result<Option<Self>, Failure> {

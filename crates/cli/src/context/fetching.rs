@@ -16,7 +16,7 @@ use escapement_client::progress::Progress;
 use escapement_client::screen::note;
 use escapement_client::system;
 use escapement_domain::messages::record::{ChainHead, Hash};
-use escapement_history::event_log::{NewBase, StoredBase, put_block};
+use escapement_history::event_log::{NewSnapshot, StoredSnapshot, put_block};
 use escapement_history::ports::{Files, Storage as _};
 use escapement_responses::audit::event::Chains;
 use escapement_store::{DiskFiles, SledStorage, StorageOptions};
@@ -107,7 +107,7 @@ async fn download(client: &Client, scope: FetchScope<'_>, chains: &Chains) -> Re
     progress.finish();
     let base = match scope {
         FetchScope::State if known.iter().any(|chain| chain.begin.sequence > 0) => {
-            fetch_base(client, Arc::new(DiskFiles::below(&directory.0))).await?
+            fetch_snapshot(client, Arc::new(DiskFiles::below(&directory.0))).await?
         }
         _ => None,
     };
@@ -122,8 +122,8 @@ async fn download(client: &Client, scope: FetchScope<'_>, chains: &Chains) -> Re
 }
 
 /// Downloads the compaction snapshot that replaces pruned events, if there is one.
-async fn fetch_base(client: &Client, files: Arc<dyn Files>) -> Result<Option<StoredBase>, Failure> {
-    let mut base = NewBase::begin(files);
+async fn fetch_snapshot(client: &Client, files: Arc<dyn Files>) -> Result<Option<StoredSnapshot>, Failure> {
+    let mut base = NewSnapshot::begin(files);
     for number in 0_u64.. {
         let request =
             Request::get(["api", "audit", "base"]).query("piece", Some(number)).timeout(RESPONSE_TIMEOUT);

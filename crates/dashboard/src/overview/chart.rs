@@ -3,7 +3,7 @@
 
 use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Status;
-use escapement_service::context::read_models::{ExecutionQuery, QUARTER};
+use escapement_service::context::read_models::{ExecutionQuery, QUARTER_HOUR};
 
 use crate::context::formatting::{counted, grouped};
 use crate::context::frame::{PageError, Visitor};
@@ -22,7 +22,7 @@ const DAY: ChartRange = ChartRange {
     label: "Day",
     period: "24 hours",
     length: Span::hours(24),
-    column: QUARTER,
+    column: QUARTER_HOUR,
     tick: Span::hours(3),
 };
 const WEEK: ChartRange = ChartRange {
@@ -179,7 +179,7 @@ impl ExecutionChart {
             range = HOUR;
         }
         if range == HOUR && samples.iter().map(|sample| sample.count).sum::<usize>() > HOUR_EXECUTIONS_MAX {
-            range.column = QUARTER;
+            range.column = QUARTER_HOUR;
         } else if range == HOUR {
             let query = ExecutionQuery {
                 from: Some(range.begin(now)),

@@ -10,7 +10,7 @@ use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::shard::ShardFact;
 
 use super::chain::Chain;
-use super::{BaseHeader, EventLog, block};
+use super::{EventLog, SnapshotHeader, block};
 
 /// The record after which a copied hash chain begins, if this is its first record.
 #[must_use]
@@ -50,12 +50,12 @@ impl EventLog {
     /// file is unreadable, the records before it count as missing until the replicated state says otherwise.
     pub(super) fn find_arrivals(&self) {
         let Some(segments) = self.segments() else { return };
-        let base = self.base.read().clone();
-        let in_base = |base: &BaseHeader, tenant| base.chain(tenant).1.sequence > 0;
+        let snapshot = self.snapshot.read().clone();
+        let in_snapshot = |snapshot: &SnapshotHeader, tenant| snapshot.chain(tenant).1.sequence > 0;
         for tenant in segments.tenants() {
             let first = segments.segment_sets.read().get(&tenant).and_then(|set| set.extents(tenant).next());
             if first.is_some_and(|extent| extent.first > 1)
-                && !base.as_ref().is_some_and(|base| in_base(base.header(), tenant))
+                && !snapshot.as_ref().is_some_and(|snapshot| in_snapshot(snapshot.header(), tenant))
                 && let Ok(Some((_, bytes))) = segments.block_after(tenant, 0)
                 && let Some(begin) = block::arrival_begin(&bytes)
             {

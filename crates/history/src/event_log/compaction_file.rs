@@ -37,17 +37,17 @@ const PIECE_BYTES: usize = 1024 * 1024;
 
 /// Decodes a whole compaction snapshot and returns its header. The caller supplies it, because the sections
 /// after the header belong to the read models.
-pub(crate) type DecodeBase = fn(&mut dyn Read) -> io::Result<BaseHeader>;
+pub(crate) type DecodeSnapshot = fn(&mut dyn Read) -> io::Result<SnapshotHeader>;
 
 /// The header of a compaction snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BaseHeader {
+pub struct SnapshotHeader {
     /// The log index of the state.
     pub log_index: u64,
     /// The latest timestamp at that index.
     pub at: Timestamp,
     /// The hash chains, indexed by tenant id.
-    pub chains: Vec<BaseChain>,
+    pub chains: Vec<SnapshotChain>,
     /// Number of tenants whose statistics follow.
     pub(crate) statistics: u64,
     /// Number of open executions that follow the statistics.
@@ -62,7 +62,7 @@ pub struct BaseHeader {
 
 /// A tenant's pruned hash chain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BaseChain {
+pub struct SnapshotChain {
     /// The tenant's name.
     pub tenant: Arc<str>,
     /// The last pruned record.
@@ -71,7 +71,7 @@ pub struct BaseChain {
     pub head: ChainHead,
 }
 
-impl BaseHeader {
+impl SnapshotHeader {
     /// Reads the header of a compaction snapshot.
     ///
     /// # Errors
@@ -107,23 +107,23 @@ pub(crate) fn read_part(from: &mut dyn Read) -> io::Result<Vec<u8>> {
 }
 
 /// A compaction snapshot on disk.
-pub struct StoredBase {
+pub struct StoredSnapshot {
     files: Arc<dyn Files>,
     name: String,
     pieces: Vec<FrameHeader>,
-    header: BaseHeader,
+    header: SnapshotHeader,
     bytes: u64,
     /// The first damage that a reader found.
     damage: OnceLock<DamagedFile>,
 }
 
-impl fmt::Debug for StoredBase {
+impl fmt::Debug for StoredSnapshot {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("StoredBase").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
-impl StoredBase {
+impl StoredSnapshot {
     /// Opens the newest snapshot.
     ///
     /// # Errors
@@ -139,12 +139,12 @@ impl StoredBase {
         Ok(found.map(|(name, bytes)| (format!("{FOLDER}/{name}"), bytes)).collect())
     }
 
-    /// Like [`StoredBase::newest`], but reports and quarantines a snapshot that cannot be opened.
+    /// Like [`StoredSnapshot::newest`], but reports and quarantines a snapshot that cannot be opened.
     pub(crate) fn newest_intact(files: &Arc<dyn Files>, damage: &DamageList) -> io::Result<Option<Self>> {
         while let Some((name, bytes)) = Self::names(&**files)?.into_iter().max() {
             match Self::read(files.clone(), name.clone(), bytes) {
                 Err(error) if is_damage(&error) => {
-                    damage.report(DamagedPart::Base, DamagedFile::new(&name, &error));
+                    damage.report(DamagedPart::CompactionSnapshot, DamagedFile::new(&name, &error));
                     files.quarantine(&name)?;
                     files.remove(&name)?;
                 }
@@ -167,7 +167,7 @@ impl StoredBase {
     }
 
     /// Reads and verifies the whole file.
-    pub(crate) fn verify(&self, decode: DecodeBase) -> io::Result<()> {
+    pub(crate) fn verify(&self, decode: DecodeSnapshot) -> io::Result<()> {
         frames::all(&*self.files, &self.name, self.bytes, 1).map_err(|error| self.note_damage(&error))?;
         let mut last = 0;
         for number in 0..self.pieces.len() as u64 {
@@ -184,15 +184,15 @@ impl StoredBase {
     fn read(files: Arc<dyn Files>, name: String, bytes: u64) -> io::Result<Self> {
         let pieces = frames::all(&*files, &name, bytes, 1)?;
         let mut found =
-            Self { files, name, pieces, header: BaseHeader::default(), bytes, damage: OnceLock::new() };
-        let header = BaseHeader::read(&mut found.contents())?;
+            Self { files, name, pieces, header: SnapshotHeader::default(), bytes, damage: OnceLock::new() };
+        let header = SnapshotHeader::read(&mut found.contents())?;
         found.header = header;
         Ok(found)
     }
 
     /// Returns the header.
     #[must_use]
-    pub fn header(&self) -> &BaseHeader {
+    pub fn header(&self) -> &SnapshotHeader {
         &self.header
     }
 
@@ -205,7 +205,7 @@ impl StoredBase {
     /// Returns a chunk by zero-based number, or `None` after the last one.
     ///
     /// # Errors
-    /// As [`StoredBase::newest`].
+    /// As [`StoredSnapshot::newest`].
     pub fn piece(&self, number: u64) -> io::Result<Option<Vec<u8>>> {
         let piece = usize::try_from(number).ok().and_then(|number| self.pieces.get(number));
         let payload = piece.map(|piece| frames::payload(&*self.files, &self.name, piece));
@@ -228,20 +228,20 @@ impl StoredBase {
 }
 
 /// A compaction snapshot being written.
-pub struct NewBase {
+pub struct NewSnapshot {
     files: Arc<dyn Files>,
     name: &'static str,
     written: u64,
     pieces: u64,
 }
 
-impl fmt::Debug for NewBase {
+impl fmt::Debug for NewSnapshot {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("NewBase").field("pieces", &self.pieces).finish_non_exhaustive()
     }
 }
 
-impl NewBase {
+impl NewSnapshot {
     /// Starts a snapshot in a node's files, replacing any unfinished one.
     #[must_use]
     pub fn begin(files: Arc<dyn Files>) -> Self {
@@ -281,10 +281,10 @@ impl NewBase {
     ///
     /// # Errors
     /// Any disk error, or [`io::ErrorKind::InvalidData`] if the data is not a compaction snapshot.
-    pub fn publish(self) -> io::Result<StoredBase> {
+    pub fn publish(self) -> io::Result<StoredSnapshot> {
         let Self { files, name: begun, written, .. } = self;
         files.sync()?;
-        let mut stored = StoredBase::read(files.clone(), begun.into(), written)?;
+        let mut stored = StoredSnapshot::read(files.clone(), begun.into(), written)?;
         let name = format!("{}-{:020}{EXTENSION}", GROUP.0, stored.header.log_index);
         stored.name = format!("{FOLDER}/{name}");
         files.rename(begun, &stored.name)?;
@@ -300,11 +300,11 @@ impl NewBase {
 
 /// A compaction snapshot being received from another node in chunks.
 #[derive(Debug)]
-pub(crate) struct IncomingBase(NewBase);
+pub(crate) struct IncomingSnapshot(NewSnapshot);
 
-impl IncomingBase {
+impl IncomingSnapshot {
     pub(crate) fn begin(files: Arc<dyn Files>) -> Self {
-        Self(NewBase::begin(files))
+        Self(NewSnapshot::begin(files))
     }
 
     /// Number of chunks received.
@@ -317,8 +317,8 @@ impl IncomingBase {
     }
 
     /// Publishes the snapshot without blocking the caller's thread.
-    pub(crate) async fn publish(self, files: &Arc<dyn Files>) -> io::Result<StoredBase> {
-        let published = Arc::<Mutex<Option<StoredBase>>>::default();
+    pub(crate) async fn publish(self, files: &Arc<dyn Files>) -> io::Result<StoredSnapshot> {
+        let published = Arc::<Mutex<Option<StoredSnapshot>>>::default();
         let slot = published.clone();
         let job = move || {
             *slot.lock() = Some(self.0.publish()?);
@@ -348,5 +348,5 @@ mod tests {
 mod pins {
     use super::*;
 
-    escapement_pins::pin!("compaction": BaseHeader);
+    escapement_pins::pin!("compaction": SnapshotHeader);
 }

@@ -4,7 +4,7 @@
 
 use escapement_base::identifier::TenantId;
 
-use super::compaction_file::StoredBase;
+use super::compaction_file::StoredSnapshot;
 use super::{BlockStore, EventLog};
 use crate::persistence::failure::Failure;
 
@@ -38,16 +38,16 @@ impl EventLog {
 
     /// Replaces the compaction snapshot with the one from `make`, at the same index. Returns `false` while
     /// the log is held.
-    pub(crate) fn replace_base(
+    pub(crate) fn replace_snapshot(
         &self,
-        make: impl FnOnce() -> Result<StoredBase, Failure>,
+        make: impl FnOnce() -> Result<StoredSnapshot, Failure>,
     ) -> Result<bool, Failure> {
         // New holds wait until this is done.
         let holds = self.holds.lock();
         if *holds > 0 {
             return Ok(false);
         }
-        *self.base.write() = Some(make()?.into());
+        *self.snapshot.write() = Some(make()?.into());
         Ok(true)
     }
 }

@@ -13,7 +13,7 @@ use std::io;
 use escapement_base::identifier::TenantId;
 
 use super::block;
-use super::compaction_file::StoredBase;
+use super::compaction_file::StoredSnapshot;
 use super::segment_set::{self, Listing, Segment, SegmentSet, Tail};
 use crate::persistence::damage::{DamageList, DamagedFile, is_damage};
 use crate::persistence::frames::{self, FrameHeader};
@@ -35,12 +35,12 @@ struct Inspection<'a> {
 /// Finds the intact part of each hash chain.
 pub(super) fn inspect(
     files: &dyn Files,
-    base: Option<&StoredBase>,
+    snapshot: Option<&StoredSnapshot>,
     damage: &DamageList,
 ) -> io::Result<Inspected> {
     let Listing { segment_sets: mut segment_sets_by_tenant, open, tails, erased, staged } =
         segment_set::list(files)?;
-    let pruned = |tenant| base.map_or(0, |base| base.header().chain(tenant).0.sequence);
+    let pruned = |tenant| snapshot.map_or(0, |snapshot| snapshot.header().chain(tenant).0.sequence);
     let mut inspection = Inspection { files, damage, cut_at: BTreeMap::new() };
     for name in staged {
         files.remove(&name)?;

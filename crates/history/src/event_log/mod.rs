@@ -6,7 +6,7 @@
 //! Invariants: a record is appended only after the one it is chained to; a duplicate is compared with the
 //! stored record unless that is archived; nothing is appended past a gap. Block boundaries depend only on the
 //! records, never on flush timing. A pruned hash chain starts after the record that its
-//! [compaction snapshot](StoredBase) names, or where it did when it was copied here. Does not contain: the meaning
+//! [compaction snapshot](StoredSnapshot) names, or where it did when it was copied here. Does not contain: the meaning
 //! of records.
 //!
 //! Records are appended to a tail, a full block is compressed into a segment, and a finished segment is named by
@@ -54,8 +54,8 @@ use crate::persistence::failure::Failure;
 use crate::persistence::keys;
 use crate::ports::{FileJob, Files, Storage, Tree, Write};
 
-pub use self::compaction_file::{BaseChain, BaseHeader, NewBase, StoredBase};
-pub(crate) use self::compaction_file::{IncomingBase, read_part, write_part};
+pub(crate) use self::compaction_file::{IncomingSnapshot, read_part, write_part};
+pub use self::compaction_file::{NewSnapshot, SnapshotChain, SnapshotHeader, StoredSnapshot};
 pub(crate) use self::pruning::ExpiredFiles;
 pub use self::pruning::PruneGuard;
 pub(crate) use self::segment_set::owner_of;
@@ -79,7 +79,7 @@ pub struct EventLog {
     chains: RwLock<Chains>,
     cache: Mutex<Cache>,
     /// The compaction snapshot of the pruned records.
-    base: RwLock<Option<Arc<StoredBase>>>,
+    snapshot: RwLock<Option<Arc<StoredSnapshot>>>,
     /// Number of holds that prevent pruning.
     holds: Arc<Mutex<usize>>,
     pub(crate) damage: Arc<DamageList>,
@@ -161,9 +161,9 @@ impl EventLog {
     pub fn between(
         storage: Arc<dyn Storage>,
         chains: BTreeMap<TenantId, (ChainHead, ChainHead)>,
-        base: Option<StoredBase>,
+        snapshot: Option<StoredSnapshot>,
     ) -> Self {
-        Self::of(BlockStore::Rows(storage), chains, base)
+        Self::of(BlockStore::Rows(storage), chains, snapshot)
     }
 
     /// Returns the same log with the given expected hash chain heads.
@@ -177,15 +177,15 @@ impl EventLog {
     fn of(
         stored: BlockStore,
         chains: BTreeMap<TenantId, (ChainHead, ChainHead)>,
-        base: Option<StoredBase>,
+        snapshot: Option<StoredSnapshot>,
     ) -> Self {
         let (cache, holds) = Default::default();
-        let base = RwLock::new(base.map(Arc::new));
+        let snapshot = RwLock::new(snapshot.map(Arc::new));
         let damage = match &stored {
             BlockStore::Segments(segments) => segments.damage.clone(),
             BlockStore::Rows(_) => Arc::default(),
         };
-        Self { stored, chains: Self::chains(chains), cache, base, holds, damage }
+        Self { stored, chains: Self::chains(chains), cache, snapshot, holds, damage }
     }
 
     fn chains(known: BTreeMap<TenantId, (ChainHead, ChainHead)>) -> RwLock<Chains> {
@@ -195,7 +195,7 @@ impl EventLog {
 
     /// Finds the start and end of each hash chain.
     fn found(stored: BlockStore) -> Result<Self, Failure> {
-        let base = stored.base().map_err(Failure::Files)?;
+        let snapshot = stored.compaction_snapshot().map_err(Failure::Files)?;
         let mut chains = BTreeMap::new();
         for tenant in stored.tenants().map_err(Failure::Files)? {
             if let Some((first, bytes)) = stored.block_at(tenant, u64::MAX).map_err(Failure::Files)? {
@@ -204,8 +204,9 @@ impl EventLog {
                 chains.insert(tenant, (ChainHead::default(), head));
             }
         }
-        let of_base = base.iter().flat_map(|base| (0..).map(TenantId).zip(&base.header().chains));
-        for (tenant, known) in of_base.filter(|(_, known)| known.begin.sequence > 0) {
+        let of_snapshot =
+            snapshot.iter().flat_map(|snapshot| (0..).map(TenantId).zip(&snapshot.header().chains));
+        for (tenant, known) in of_snapshot.filter(|(_, known)| known.begin.sequence > 0) {
             let (begin, head) = chains.entry(tenant).or_insert((known.begin, known.begin));
             if head.sequence > known.begin.sequence {
                 *begin = match stored.begin(tenant, known.begin) {
@@ -215,7 +216,7 @@ impl EventLog {
                 };
             }
         }
-        let log = Self::of(stored, chains, base);
+        let log = Self::of(stored, chains, snapshot);
         log.find_arrivals();
         Ok(log)
     }
@@ -245,9 +246,9 @@ impl EventLog {
 
     /// Returns the compaction snapshot, or `None` if nothing was pruned.
     #[must_use]
-    pub fn base(&self) -> Option<Arc<StoredBase>> {
+    pub fn compaction_snapshot(&self) -> Option<Arc<StoredSnapshot>> {
         let is_whole = self.chains.read().by_tenant.values().all(|chain| chain.begin.sequence == 0);
-        if is_whole { None } else { self.base.read().clone() }
+        if is_whole { None } else { self.snapshot.read().clone() }
     }
 
     /// Returns the local head of each hash chain.

@@ -11,7 +11,7 @@ use escapement_domain::tenants::shard::ShardFact;
 use parking_lot::Mutex;
 
 use super::chain::Chain;
-use super::compaction_file::{NewBase, StoredBase};
+use super::compaction_file::{NewSnapshot, StoredSnapshot};
 use super::stored::BlockStore;
 use super::{EventLog, Segments};
 use crate::persistence::failure::Failure;
@@ -20,14 +20,14 @@ use crate::persistence::failure::Failure;
 #[derive(Debug)]
 pub struct PruneGuard {
     holds: Arc<Mutex<usize>>,
-    base: Option<Arc<StoredBase>>,
+    snapshot: Option<Arc<StoredSnapshot>>,
 }
 
 impl PruneGuard {
     /// Returns the compaction snapshot, or `None` if nothing was pruned.
     #[must_use]
-    pub fn base(&self) -> Option<&StoredBase> {
-        self.base.as_deref()
+    pub fn compaction_snapshot(&self) -> Option<&StoredSnapshot> {
+        self.snapshot.as_deref()
     }
 }
 
@@ -55,7 +55,7 @@ impl EventLog {
     #[must_use]
     pub fn hold(&self) -> PruneGuard {
         *self.holds.lock() += 1;
-        PruneGuard { holds: self.holds.clone(), base: self.base() }
+        PruneGuard { holds: self.holds.clone(), snapshot: self.compaction_snapshot() }
     }
 
     pub(super) fn segments(&self) -> Option<&Arc<Segments>> {
@@ -128,17 +128,22 @@ impl EventLog {
 
     /// Publishes a new compaction snapshot, and prunes the files that it covers. Returns `false` while the log is
     /// held, or unless `is_allowed`. No hold is granted between that check and the removal.
-    pub(crate) fn prune(&self, base: NewBase, is_allowed: impl FnOnce() -> bool) -> Result<bool, Failure> {
+    pub(crate) fn prune(
+        &self,
+        snapshot: NewSnapshot,
+        is_allowed: impl FnOnce() -> bool,
+    ) -> Result<bool, Failure> {
         // New holds wait until this is done.
         let holds = self.holds.lock();
         let Some(segments) = self.segments().filter(|_| *holds == 0 && is_allowed()) else {
             // Backups and peers would skip the events that it covers.
-            return base.discard().map(|()| false).map_err(Failure::Files);
+            return snapshot.discard().map(|()| false).map_err(Failure::Files);
         };
 
-        let base = base.publish().map_err(Failure::Files)?;
-        let begins: Vec<_> = (0..).map(TenantId).zip(base.header().chains.iter().map(|c| c.begin)).collect();
-        *self.base.write() = Some(Arc::new(base));
+        let snapshot = snapshot.publish().map_err(Failure::Files)?;
+        let begins: Vec<_> =
+            (0..).map(TenantId).zip(snapshot.header().chains.iter().map(|c| c.begin)).collect();
+        *self.snapshot.write() = Some(Arc::new(snapshot));
         for (tenant, begin) in begins {
             // New readers start after the pruned records.
             if let Some(chain) = self.chains.write().by_tenant.get_mut(&tenant)
@@ -153,12 +158,12 @@ impl EventLog {
 
     /// Adopts another node's compaction snapshot. Hash chains that end before it restart after it. Call only
     /// while no write is in progress.
-    pub(crate) fn adopt(&self, base: StoredBase) {
+    pub(crate) fn adopt(&self, snapshot: StoredSnapshot) {
         if let Some(segments) = self.segments() {
-            segments.restart_after(&base);
+            segments.restart_after(&snapshot);
         }
         let mut chains = self.chains.write();
-        for (tenant, known) in (0..).map(TenantId).zip(&base.header().chains) {
+        for (tenant, known) in (0..).map(TenantId).zip(&snapshot.header().chains) {
             let begin = known.begin;
             let chain = chains.by_tenant.entry(tenant).or_default();
             if begin.sequence > 0 && chain.head.sequence <= begin.sequence {
@@ -166,6 +171,6 @@ impl EventLog {
             }
         }
         drop(chains);
-        *self.base.write() = Some(Arc::new(base));
+        *self.snapshot.write() = Some(Arc::new(snapshot));
     }
 }

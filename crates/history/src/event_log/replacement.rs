@@ -12,7 +12,7 @@ use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::{ChainHead, Hash};
 
 use super::block;
-use super::compaction_file::{DecodeBase, NewBase, StoredBase};
+use super::compaction_file::{DecodeSnapshot, NewSnapshot, StoredSnapshot};
 use super::extents::{Extent, ExtentKind};
 use super::segment_set::{self, Segment};
 use super::{EventLog, packing};
@@ -131,27 +131,29 @@ impl EventLog {
 
     /// Replaces the compaction snapshot with a peer's, or removes it if that peer has pruned nothing. Events
     /// covered only by the old snapshot are then reported as missing.
-    pub(crate) fn install_base(
+    pub(crate) fn install_snapshot(
         &self,
         files: &Arc<dyn Files>,
         pieces: &[Bytes],
-        decode: DecodeBase,
+        decode: DecodeSnapshot,
     ) -> io::Result<()> {
-        let new = (!pieces.is_empty()).then(|| self.stage_base(files, pieces, decode)).transpose()?;
+        let new = (!pieces.is_empty()).then(|| self.stage_snapshot(files, pieces, decode)).transpose()?;
         let holds = self.holds.lock();
         if *holds > 0 {
             return Err(io::Error::other("a backup or an audit is reading the event log"));
         }
-        let base: Option<StoredBase> = new.map(NewBase::publish).transpose()?;
-        if base.is_none() {
-            StoredBase::names(&**files)?.iter().try_for_each(|(name, _)| files.remove(name))?;
+        let snapshot: Option<StoredSnapshot> = new.map(NewSnapshot::publish).transpose()?;
+        if snapshot.is_none() {
+            StoredSnapshot::names(&**files)?.iter().try_for_each(|(name, _)| files.remove(name))?;
         }
         let begin = |tenant| {
-            let pruned = base.as_ref().map_or_else(ChainHead::default, |base| base.header().chain(tenant).0);
+            let pruned = snapshot
+                .as_ref()
+                .map_or_else(ChainHead::default, |snapshot| snapshot.header().chain(tenant).0);
             if pruned.sequence > 0 { pruned } else { self.arrived_after(tenant) }
         };
         let begins: Vec<_> = self.heads().into_keys().map(|tenant| (tenant, begin(tenant))).collect();
-        *self.base.write() = base.map(Arc::new);
+        *self.snapshot.write() = snapshot.map(Arc::new);
         for (tenant, begin) in begins {
             self.chains.write().by_tenant.entry(tenant).or_default().begin = begin;
             self.segments().map_or(Ok(()), |segments| segments.remove_up_to(tenant, begin.sequence))?;
@@ -163,12 +165,12 @@ impl EventLog {
 
     /// Verifies that a peer's compaction snapshot is readable and matches the local hash chains, and writes
     /// it under a temporary name.
-    fn stage_base(
+    fn stage_snapshot(
         &self,
         files: &Arc<dyn Files>,
         pieces: &[Bytes],
-        decode: DecodeBase,
-    ) -> io::Result<NewBase> {
+        decode: DecodeSnapshot,
+    ) -> io::Result<NewSnapshot> {
         let mut rest = pieces.iter();
         let mut reader = PieceReader::new(move || Ok(rest.next().map(|piece| piece.to_vec())));
         let header = decode(&mut reader)?;
@@ -186,7 +188,7 @@ impl EventLog {
                 }
             }
         }
-        let mut new = NewBase::begin_repair(files.clone());
+        let mut new = NewSnapshot::begin_repair(files.clone());
         pieces.iter().try_for_each(|piece| new.put(piece))?;
         Ok(new)
     }

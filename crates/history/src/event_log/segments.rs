@@ -14,7 +14,7 @@ use escapement_domain::encoding::capability::Capability;
 use parking_lot::{Mutex, RwLock};
 
 use super::block;
-use super::compaction_file::StoredBase;
+use super::compaction_file::StoredSnapshot;
 use super::inspection::{Inspected, inspect};
 use super::packing::{self, Unpack};
 use super::segment_set::{self, Segment, SegmentSet, Tail};
@@ -102,20 +102,20 @@ impl Segments {
     /// Finds the files. Without a quarantine nothing is written.
     pub(super) fn open(files: Arc<dyn Files>) -> io::Result<Self> {
         let damage = Arc::<DamageList>::default();
-        let (Inspected { segment_sets_by_tenant: mut segment_sets, cut_at }, base) = if files.has_quarantine()
-        {
-            let base = StoredBase::newest_intact(&files, &damage)?;
-            (inspect(&*files, base.as_ref(), &damage)?, base)
-        } else {
-            let segment_sets = segment_set::segment_sets(&*files)?;
-            (
-                Inspected { segment_sets_by_tenant: segment_sets, cut_at: BTreeMap::new() },
-                StoredBase::newest(&files)?,
-            )
-        };
-        if let Some(base) = base {
+        let (Inspected { segment_sets_by_tenant: mut segment_sets, cut_at }, snapshot) =
+            if files.has_quarantine() {
+                let snapshot = StoredSnapshot::newest_intact(&files, &damage)?;
+                (inspect(&*files, snapshot.as_ref(), &damage)?, snapshot)
+            } else {
+                let segment_sets = segment_set::segment_sets(&*files)?;
+                (
+                    Inspected { segment_sets_by_tenant: segment_sets, cut_at: BTreeMap::new() },
+                    StoredSnapshot::newest(&files)?,
+                )
+            };
+        if let Some(snapshot) = snapshot {
             for (tenant, segment_set) in &mut segment_sets {
-                segment_set.clear_up_to(*tenant, base.header().chain(*tenant).0.sequence);
+                segment_set.clear_up_to(*tenant, snapshot.header().chain(*tenant).0.sequence);
             }
         }
         let (format, indexes, write_lock, archive_lock) = Default::default();
@@ -124,8 +124,8 @@ impl Segments {
     }
 
     /// Opens the newest compaction snapshot.
-    pub(super) fn base(&self) -> io::Result<Option<StoredBase>> {
-        StoredBase::newest(&self.files)
+    pub(super) fn compaction_snapshot(&self) -> io::Result<Option<StoredSnapshot>> {
+        StoredSnapshot::newest(&self.files)
     }
 
     /// Returns a tenant's finished, unarchived segments with their first records, oldest first. The newest
@@ -173,9 +173,9 @@ impl Segments {
     }
 
     /// Discards hash chains that end before another node's compaction snapshot. They restart after it.
-    pub(super) fn restart_after(&self, base: &StoredBase) {
+    pub(super) fn restart_after(&self, snapshot: &StoredSnapshot) {
         for (tenant, segment_set) in &mut *self.segment_sets.write() {
-            segment_set.clear_up_to(*tenant, base.header().chain(*tenant).0.sequence);
+            segment_set.clear_up_to(*tenant, snapshot.header().chain(*tenant).0.sequence);
         }
     }
 

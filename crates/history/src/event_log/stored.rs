@@ -8,7 +8,7 @@ use escapement_base::identifier::TenantId;
 use escapement_domain::messages::record::ChainHead;
 
 use super::block::BlockReader;
-use super::compaction_file::StoredBase;
+use super::compaction_file::StoredSnapshot;
 use super::segments::Segments;
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
@@ -62,9 +62,9 @@ impl BlockStore {
     }
 
     /// Opens the compaction snapshot stored with the blocks.
-    pub(super) fn base(&self) -> io::Result<Option<StoredBase>> {
+    pub(super) fn compaction_snapshot(&self) -> io::Result<Option<StoredSnapshot>> {
         match self {
-            Self::Segments(segments) => segments.base(),
+            Self::Segments(segments) => segments.compaction_snapshot(),
             Self::Rows(_) => Ok(None),
         }
     }

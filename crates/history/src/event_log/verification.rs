@@ -14,7 +14,7 @@ pub struct Verification<'a> {
     tenant: TenantId,
     expected: Option<ChainHead>,
     /// The heads named by the compaction snapshot: the last pruned record, and the last record in its state.
-    of_base: [ChainHead; 2],
+    of_snapshot: [ChainHead; 2],
     verified: ChainHead,
     last_block: u64,
     /// The head when the verification started. Later records are not verified.
@@ -38,12 +38,13 @@ impl EventLog {
     #[must_use]
     pub fn verification(&self, tenant: TenantId, expected: Option<ChainHead>) -> Verification<'_> {
         let begin = self.begin(tenant);
-        let (pruned, snapshot_head) = self.base().map(|base| base.header().chain(tenant)).unwrap_or_default();
+        let (pruned, snapshot_head) =
+            self.compaction_snapshot().map(|snapshot| snapshot.header().chain(tenant)).unwrap_or_default();
         Verification {
             log: self,
             tenant,
             expected,
-            of_base: [pruned, snapshot_head],
+            of_snapshot: [pruned, snapshot_head],
             verified: begin,
             last_block: begin.sequence,
             end: self.head(tenant).sequence,
@@ -110,7 +111,7 @@ impl Verification<'_> {
     fn check_known_heads(&self) -> Result<(), HashChainError> {
         let verified = self.verified;
         let differs = |known: &ChainHead| known.sequence == verified.sequence && known.hash != verified.hash;
-        match self.expected.into_iter().chain(self.of_base).find(differs) {
+        match self.expected.into_iter().chain(self.of_snapshot).find(differs) {
             Some(expected) => {
                 let kind = HashChainErrorKind::OtherHistory { expected: expected.hash, found: verified.hash };
                 Err(self.error(expected.sequence, kind))

@@ -32,7 +32,7 @@ pub enum DamagedPart {
         first: u64,
     },
     /// The compaction snapshot of the event log.
-    Base,
+    CompactionSnapshot,
 }
 
 /// A damaged or missing file.

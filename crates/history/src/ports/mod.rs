@@ -25,5 +25,5 @@ pub trait History: Send + Sync + 'static {
     ///
     /// # Errors
     /// Any transport error, or the snapshot no longer exists. Restart from the first chunk.
-    fn fetch_base(&self, piece: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>>;
+    fn fetch_snapshot(&self, piece: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>>;
 }

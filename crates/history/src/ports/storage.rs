@@ -81,7 +81,7 @@ pub enum Tree {
     /// Counts for the statistics.
     Statistics,
     /// Execution outcomes by (tenant, quarter of an hour), and the caches of reports.
-    Quarters,
+    QuarterHours,
     /// The position of each projection.
     Checkpoints,
     /// Captured output of attempts run on this node, by (execution, attempt, chunk).
@@ -100,7 +100,7 @@ impl Tree {
         Self::ExecutionStatuses,
         Self::RunExecutions,
         Self::Statistics,
-        Self::Quarters,
+        Self::QuarterHours,
         Self::Checkpoints,
         Self::Output,
         Self::Summaries,
@@ -114,7 +114,7 @@ impl Tree {
         Self::ExecutionStatuses,
         Self::RunExecutions,
         Self::Statistics,
-        Self::Quarters,
+        Self::QuarterHours,
         Self::Checkpoints,
         Self::Summaries,
     ];
@@ -130,7 +130,7 @@ impl Tree {
             Self::ExecutionStatuses => "execution-statuses",
             Self::RunExecutions => "run-executions",
             Self::Statistics => "statistics",
-            Self::Quarters => "quarters",
+            Self::QuarterHours => "quarters",
             Self::Checkpoints => "checkpoints",
             Self::Output => "output",
             Self::Summaries => "summaries",

@@ -25,7 +25,7 @@ use super::ledgers::Ledgers;
 use super::models::{Checkpoint, Models};
 use super::statistics::Statistics;
 use crate::event_log::{
-    BaseChain, BaseHeader, EventLog, NewBase, StoredBase, merged_from, read_part, write_part,
+    EventLog, NewSnapshot, SnapshotChain, SnapshotHeader, StoredSnapshot, merged_from, read_part, write_part,
 };
 use crate::persistence::failure::Failure;
 use crate::pieces::PieceWriter;
@@ -46,18 +46,19 @@ pub(super) struct CompactionSnapshot {
 
 impl CompactionSnapshot {
     /// Reads a compaction snapshot.
-    pub(super) fn open(stored: &StoredBase) -> Result<Self, Failure> {
+    pub(super) fn open(stored: &StoredSnapshot) -> Result<Self, Failure> {
         let mut rows = Vec::new();
         let (header, mut models, replica) = read_whole(&mut stored.contents(), &mut |row| rows.push(row))?;
-        models.ledgers = Ledgers::of_base(rows, &replica);
+        models.ledgers = Ledgers::of_snapshot(rows, &replica);
         Ok(Self { log_index: header.log_index, replica, models, is_partial: header.is_partial })
     }
 
     /// The log's compaction snapshot, advanced to a log entry.
     pub(super) fn through(log: &EventLog, through: u64) -> Result<Self, Failure> {
-        let mut base = log.base().map_or_else(|| Ok(Self::default()), |known| Self::open(&known))?;
-        base.advance(log, through)?;
-        Ok(base)
+        let mut snapshot =
+            log.compaction_snapshot().map_or_else(|| Ok(Self::default()), |known| Self::open(&known))?;
+        snapshot.advance(log, through)?;
+        Ok(snapshot)
     }
 
     /// Folds later records, up to and including those of log entry `through`.
@@ -113,8 +114,8 @@ impl CompactionSnapshot {
         &self,
         files: Arc<dyn Files>,
         begins: &BTreeMap<TenantId, ChainHead>,
-    ) -> io::Result<NewBase> {
-        let mut new = NewBase::begin(files);
+    ) -> io::Result<NewSnapshot> {
+        let mut new = NewSnapshot::begin(files);
         let mut to = new.writer();
         match self.write_to(begins, &mut to).and_then(|()| to.finish()) {
             Ok(_) => Ok(new),
@@ -138,14 +139,14 @@ impl CompactionSnapshot {
         let chains = (0..).map(TenantId).zip(self.replica.tenants()).map(|(number, tenant)| {
             // An arriving hash chain without records is listed like any other empty one.
             let has_records = tenant.head != self.replica.chain_begin(number);
-            BaseChain {
+            SnapshotChain {
                 tenant: tenant.name.clone(),
                 begin: begins.get(&number).copied().filter(|_| has_records).unwrap_or_default(),
                 head: if has_records { tenant.head } else { ChainHead::default() },
             }
         });
         let open: Vec<Arc<ExecutionRow>> = self.models.executions.all().collect();
-        let header = BaseHeader {
+        let header = SnapshotHeader {
             log_index: self.log_index,
             at: self.replica.logged(),
             chains: chains.collect(),
@@ -173,25 +174,25 @@ impl CompactionSnapshot {
 ///
 /// # Errors
 /// [`Failure::Files`] if it is unreadable or invalid.
-pub fn read_base(from: &mut dyn Read) -> Result<(BaseHeader, ClusterState), Failure> {
+pub fn read_snapshot(from: &mut dyn Read) -> Result<(SnapshotHeader, ClusterState), Failure> {
     read_whole(from, &mut drop).map(|(header, _, replica)| (header, replica))
 }
 
 /// The executions that are open in a compaction snapshot.
-pub(super) fn open_executions(stored: &StoredBase) -> Result<Vec<Arc<ExecutionRow>>, Failure> {
+pub(super) fn open_executions(stored: &StoredSnapshot) -> Result<Vec<Arc<ExecutionRow>>, Failure> {
     Ok(read_whole(&mut stored.contents(), &mut drop)?.1.executions.all().collect())
 }
 
 /// Decodes a whole compaction snapshot in order to verify it, and returns its header.
-pub(super) fn decode_base(from: &mut dyn Read) -> io::Result<BaseHeader> {
-    read_base(from).map(|(header, _)| header).map_err(|failure| failure.to_io())
+pub(super) fn decode_snapshot(from: &mut dyn Read) -> io::Result<SnapshotHeader> {
+    read_snapshot(from).map(|(header, _)| header).map_err(|failure| failure.to_io())
 }
 
 fn read_whole(
     from: &mut dyn Read,
     ledger_row: &mut dyn FnMut((Vec<u8>, Vec<u8>)),
-) -> Result<(BaseHeader, Models, ClusterState), Failure> {
-    let header = BaseHeader::read(from).map_err(Failure::Files)?;
+) -> Result<(SnapshotHeader, Models, ClusterState), Failure> {
+    let header = SnapshotHeader::read(from).map_err(Failure::Files)?;
     let mut statistics = BTreeMap::new();
     for _ in 0..header.statistics {
         let part = read_part(from).map_err(Failure::Files)?;

@@ -162,10 +162,10 @@ impl Core {
 /// Checkpoints are written after the events that they cover were synced. A chain that ends before its
 /// checkpoint has therefore lost events through damage, and not through a crash.
 fn report_missing_ends(log: &EventLog, storage: &dyn Storage) -> Result<(), Failure> {
-    let base = log.base();
+    let snapshot = log.compaction_snapshot();
     for (tenant, reached) in checkpoints(storage)?.into_iter().flatten() {
-        let in_base = base.as_ref().map_or(0, |base| base.header().chain(tenant).1.sequence);
-        if reached.sequence > log.head(tenant).sequence.max(in_base) {
+        let in_snapshot = snapshot.as_ref().map_or(0, |snapshot| snapshot.header().chain(tenant).1.sequence);
+        if reached.sequence > log.head(tenant).sequence.max(in_snapshot) {
             let damaged = log.missing_end(tenant, reached.sequence);
             log.quarantine_cut(&damaged).map_err(Failure::Files)?;
             log.damage().report_cut(damaged);

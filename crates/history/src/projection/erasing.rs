@@ -59,7 +59,7 @@ impl Projections {
                 tokio::task::yield_now().await;
             }
             rollup_cache::forget(core, tenant)?;
-            while !erase_in_base(core, tenant, deletion)? {
+            while !erase_in_snapshot(core, tenant, deletion)? {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
             let log = core.clone();
@@ -138,14 +138,18 @@ fn old_rows(
 
 /// Rewrites the compaction snapshot without the tenant, if it predates the deletion. Returns `false` while
 /// the log is held.
-pub(super) fn erase_in_base(core: &Arc<Core>, tenant: TenantId, deletion: Deletion) -> Result<bool, Failure> {
-    let known = core.log.base().filter(|known| known.header().log_index < deletion.log_index);
+pub(super) fn erase_in_snapshot(
+    core: &Arc<Core>,
+    tenant: TenantId,
+    deletion: Deletion,
+) -> Result<bool, Failure> {
+    let known = core.log.compaction_snapshot().filter(|known| known.header().log_index < deletion.log_index);
     let Some(known) = known else { return Ok(true) };
-    core.log.replace_base(|| {
-        let mut base = CompactionSnapshot::open(&known)?.limit_ledgers(core)?;
-        base.forget(tenant)?;
+    core.log.replace_snapshot(|| {
+        let mut snapshot = CompactionSnapshot::open(&known)?.limit_ledgers(core)?;
+        snapshot.forget(tenant)?;
         let begins = (0..).map(TenantId).zip(known.header().chains.iter().map(|chain| chain.begin));
-        let staged = base.stage(core.files.clone(), &begins.collect_tree::<BTreeMap<_, _>>());
+        let staged = snapshot.stage(core.files.clone(), &begins.collect_tree::<BTreeMap<_, _>>());
         staged.and_then(|staged| staged.publish()).map_err(Failure::Files)
     })
 }

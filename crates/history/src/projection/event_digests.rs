@@ -60,7 +60,7 @@ impl Projections {
         let core = self.core();
         let key = cache_key(tenant, KIND, after);
         let end = after + length;
-        let stored = core.storage.get(Tree::Quarters, &key)?;
+        let stored = core.storage.get(Tree::QuarterHours, &key)?;
         let stored = stored.and_then(|bytes| decode::<EventDigest>(&bytes).ok());
         if let Some(digest) = stored.filter(|digest| digest.last.sequence == end) {
             return Ok(Some(digest));
@@ -76,7 +76,7 @@ impl Projections {
         let is_erased = deletion_before.is_none_or(|last| core.log.is_erased(tenant, last.sequence));
         if is_erased && deletion() == deletion_before {
             core.storage.write(vec![Write {
-                tree: Tree::Quarters,
+                tree: Tree::QuarterHours,
                 key,
                 value: Some(codec::encode(&digest)),
             }])?;

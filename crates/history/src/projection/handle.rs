@@ -385,13 +385,13 @@ impl Projections {
     ///
     /// # Errors
     /// As [`Projections::execution`].
-    pub fn quarters(
+    pub fn quarter_hours(
         &self,
         tenant: TenantId,
         from: Timestamp,
         to: Timestamp,
     ) -> Result<Vec<(Timestamp, ExecutionAggregates)>, Failure> {
-        self.0.models.read().quarters.between(&*self.0.storage, tenant, from, to)
+        self.0.models.read().quarter_hours.between(&*self.0.storage, tenant, from, to)
     }
 
     /// The statistics of a tenant.
@@ -486,7 +486,7 @@ impl Projections {
         rollup_cache::remove_before(core, tenant, cutoff)?;
         let memory = core.models.read();
         let mut batch = Vec::new();
-        memory.quarters.remove_before(&*core.storage, tenant, cutoff, PRUNE_BATCH, &mut batch)?;
+        memory.quarter_hours.remove_before(&*core.storage, tenant, cutoff, PRUNE_BATCH, &mut batch)?;
         summaries::remove_through(&*core.storage, tenant, core.log.begin(tenant).sequence, &mut batch)?;
         core.storage.write(batch)?;
         Ok(removed)

@@ -130,7 +130,7 @@ pub(super) struct Ledgers {
 
 impl Ledgers {
     /// The ledgers in a compaction snapshot. One of an earlier format has none, so they begin with its state.
-    pub(super) fn of_base(rows: Vec<(Vec<u8>, Vec<u8>)>, replica: &ClusterState) -> Self {
+    pub(super) fn of_snapshot(rows: Vec<(Vec<u8>, Vec<u8>)>, replica: &ClusterState) -> Self {
         let mut ledgers = Self::default();
         if rows.is_empty() {
             for tenant in (0..).map(TenantId).take(replica.tenants().len()) {
@@ -196,10 +196,10 @@ impl Ledgers {
     }
 
     /// Replaces a tenant's ledger with that of a compaction snapshot.
-    fn adopt(&mut self, tenant: TenantId, base: &Self, storage: &dyn Storage) -> Result<(), Failure> {
+    fn adopt(&mut self, tenant: TenantId, snapshot: &Self, storage: &dyn Storage) -> Result<(), Failure> {
         self.forget(tenant, storage)?;
         self.tenants.remove(&tenant);
-        let rows = base.unwritten.changed.range(RowKey::all(tenant));
+        let rows = snapshot.unwritten.changed.range(RowKey::all(tenant));
         self.unwritten.changed.extend(rows.map(|(key, value)| (*key, value.clone())));
         Ok(())
     }
@@ -330,16 +330,16 @@ impl Core {
 
     /// Takes the ledgers whose next events are pruned from the compaction snapshot.
     pub(super) fn resume_ledgers(&self) -> Result<(), Failure> {
-        let Some(stored) = self.log.base() else { return Ok(()) };
-        let mut base = None;
+        let Some(stored) = self.log.compaction_snapshot() else { return Ok(()) };
+        let mut snapshot = None;
         for tenant in self.log.heads().into_keys() {
             let is_pruned = self.missing_in_ledger(tenant)?.start <= self.log.begin(tenant).sequence;
             if is_pruned && stored.header().chain(tenant).1.sequence > 0 {
-                let base = match &mut base {
-                    Some(base) => base,
+                let snapshot = match &mut snapshot {
+                    Some(snapshot) => snapshot,
                     unread => unread.insert(CompactionSnapshot::open(&stored)?),
                 };
-                self.models.write().ledgers.adopt(tenant, &base.models.ledgers, &*self.storage)?;
+                self.models.write().ledgers.adopt(tenant, &snapshot.models.ledgers, &*self.storage)?;
             }
         }
         Ok(())

@@ -13,9 +13,9 @@ use escapement_base::timestamp::{Span, Timestamp};
 
 use super::aggregates::ExecutionAggregates;
 use super::executions::{Flush, Transition};
-use super::quarter_hours::QUARTER;
+use super::quarter_hours::QUARTER_HOUR;
 use super::rollup::Rollup;
-use super::rollup_cache::{load_quarter, rows_of_quarter};
+use super::rollup_cache::{load_quarter_hour, rows_of_quarter_hour};
 use crate::persistence::failure::Failure;
 use crate::ports::{Storage, Write};
 
@@ -34,7 +34,7 @@ struct LiveRollup {
     tasks: BTreeMap<TaskId, Rollup>,
     changed_at: Timestamp,
     /// The quarter's metrics as of the last flush, against which readers check the stored rollup.
-    quarter: ExecutionAggregates,
+    quarter_hour: ExecutionAggregates,
     /// Whether it went into a batch, and has not changed since.
     is_flushing: bool,
 }
@@ -52,7 +52,7 @@ impl LiveRollups {
     pub(super) fn follow(
         &mut self,
         key: Key,
-        quarter: &ExecutionAggregates,
+        quarter_hour: &ExecutionAggregates,
         now: Timestamp,
         storage: &dyn Storage,
     ) -> Result<(), Failure> {
@@ -61,18 +61,18 @@ impl LiveRollups {
         }
 
         let (tenant, from) = key;
-        let tasks = if quarter.is_empty() {
+        let tasks = if quarter_hour.is_empty() {
             // An older quarter may have been pruned, and a backfill would fill the memory with them.
-            (now.since(from.plus(QUARTER)) < QUARTER).then(BTreeMap::new)
+            (now.since(from.plus(QUARTER_HOUR)) < QUARTER_HOUR).then(BTreeMap::new)
         } else {
             let tasks_max = ALL_TASKS_MAX.saturating_sub(self.task_count).min(LIVE_ROLLUP_TASKS_MAX);
-            load_quarter(storage, tenant, from, quarter, tasks_max)?
+            load_quarter_hour(storage, tenant, from, quarter_hour, tasks_max)?
         };
 
         if let Some(tasks) = tasks {
             self.task_count += tasks.len();
-            let quarter = quarter.clone();
-            self.rollups.insert(key, LiveRollup { tasks, changed_at: now, quarter, is_flushing: false });
+            let quarter_hour = quarter_hour.clone();
+            self.rollups.insert(key, LiveRollup { tasks, changed_at: now, quarter_hour, is_flushing: false });
         }
         Ok(())
     }
@@ -98,19 +98,19 @@ impl LiveRollups {
     }
 
     /// Records the metrics with which a quarter is being written.
-    pub(super) fn note_quarter(&mut self, key: Key, quarter: &ExecutionAggregates) {
+    pub(super) fn note_quarter_hour(&mut self, key: Key, quarter_hour: &ExecutionAggregates) {
         if let Some(live) = self.rollups.get_mut(&key) {
-            live.quarter.clone_from(quarter);
+            live.quarter_hour.clone_from(quarter_hour);
         }
     }
 
     pub(super) fn flush_into(&mut self, flush: Flush, batch: &mut Vec<Write>) {
         for ((tenant, from), live) in &mut self.rollups {
-            let is_quiet = self.now.since(live.changed_at.max(from.plus(QUARTER))) >= QUIET;
+            let is_quiet = self.now.since(live.changed_at.max(from.plus(QUARTER_HOUR))) >= QUIET;
             // Time goes back when a rebuild continues with the next tenant.
-            let is_left_behind = live.changed_at.since(self.now) >= QUARTER;
+            let is_left_behind = live.changed_at.since(self.now) >= QUARTER_HOUR;
             if matches!(flush, Flush::Everything) || is_quiet || is_left_behind {
-                batch.extend(rows_of_quarter(*tenant, *from, &live.quarter, &live.tasks));
+                batch.extend(rows_of_quarter_hour(*tenant, *from, &live.quarter_hour, &live.tasks));
                 live.is_flushing = true;
             }
         }

@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use super::execution::ExecutionRow;
 use super::executions::{Executions, ExecutionsFlush, Flush};
 use super::ledgers::Ledgers;
-use super::quarter_hours::{Quarters, QuartersFlush};
+use super::quarter_hours::{QuarterHours, QuarterHoursFlush};
 use super::statistics::Statistics;
 use super::streams::{StreamIndex, StreamIndexFlush};
 use super::summaries::{Summaries, SummariesFlush};
-use crate::event_log::{EventLog, StoredBase, arrival_begin};
+use crate::event_log::{EventLog, StoredSnapshot, arrival_begin};
 use crate::persistence::failure::{Failure, HashChainError, HashChainErrorKind};
 use crate::persistence::keys;
 use crate::ports::{Storage, Tree, Write};
@@ -36,12 +36,12 @@ pub(super) struct Models {
     pub(super) executions: Executions,
     pub(super) notes: StreamIndex,
     pub(super) statistics: BTreeMap<TenantId, Statistics>,
-    pub(super) quarters: Quarters,
+    pub(super) quarter_hours: QuarterHours,
     pub(super) summaries: Summaries,
     /// They have their own positions, and are flushed separately.
     pub(super) ledgers: Ledgers,
     /// Whether the storage has no quarters yet.
-    lacks_quarters: bool,
+    lacks_quarter_hours: bool,
     folded: BTreeMap<TenantId, Checkpoint>,
     dirty: BTreeSet<TenantId>,
     /// Records folded since the last flush began.
@@ -65,7 +65,7 @@ pub struct Checkpoint {
 pub(super) struct ModelsFlush {
     executions: ExecutionsFlush,
     notes: StreamIndexFlush,
-    quarters: QuartersFlush,
+    quarter_hours: QuarterHoursFlush,
     summaries: SummariesFlush,
 }
 
@@ -75,10 +75,10 @@ impl Models {
         let mut models = Self::default();
         for tree in Tree::DERIVED {
             let marker = storage.get(tree, keys::MARKER)?;
-            if tree == Tree::Quarters && marker.is_none() {
+            if tree == Tree::QuarterHours && marker.is_none() {
                 // An earlier release had no quarters. Aggregating the stored executions is much faster than a
                 // full rebuild.
-                models.lacks_quarters = true;
+                models.lacks_quarter_hours = true;
             } else if tree == Tree::Summaries && marker.is_none() {
                 // Also from an earlier release. Records without a summary are read whenever they might match.
             } else if marker.as_deref() != Some(&[FORMAT]) {
@@ -106,11 +106,11 @@ impl Models {
     ) -> Self {
         let dirty = folded.keys().copied().collect();
         let unflushed = open.len();
-        let quarters = Quarters::of(&open);
+        let quarter_hours = QuarterHours::of(&open);
         Self {
             executions: Executions::open(open),
             statistics,
-            quarters,
+            quarter_hours,
             folded,
             dirty,
             unflushed,
@@ -126,8 +126,9 @@ impl Models {
     /// Whether the models can continue from this log: they are neither ahead of it nor behind its pruned
     /// prefix.
     pub(super) fn can_resume_from(&self, log: &EventLog) -> bool {
-        let base = log.base();
-        let snapshot_head = |tenant| base.as_ref().map_or(0, |base| base.header().chain(tenant).1.sequence);
+        let snapshot = log.compaction_snapshot();
+        let snapshot_head =
+            |tenant| snapshot.as_ref().map_or(0, |snapshot| snapshot.header().chain(tenant).1.sequence);
         let is_ahead = |(tenant, folded): (&TenantId, &Checkpoint)| {
             folded.sequence > log.head(*tenant).sequence.max(snapshot_head(*tenant))
         };
@@ -155,7 +156,7 @@ impl Models {
         }
         let moved = self.executions.fold(record, storage)?;
         while let Some(started) = self.executions.started_runs.pop() {
-            self.quarters.fold(tenant, &started, record.header.at, storage)?;
+            self.quarter_hours.fold(tenant, &started, record.header.at, storage)?;
         }
         self.notes.fold(record);
         self.ledgers.fold(record, storage)?;
@@ -163,7 +164,7 @@ impl Models {
         let statistics = self.statistics.entry(tenant).or_default();
         if let Some(moved) = moved {
             statistics.record_transition(moved.before.map(|before| before.status), moved.after.status);
-            self.quarters.fold(tenant, &moved, record.header.at, storage)?;
+            self.quarter_hours.fold(tenant, &moved, record.header.at, storage)?;
             // A lent occurrence is late by its start on the host. One that is lost without a start has no lateness.
             if let Event::TaskStarted { holder, .. } = &record.event
                 && let Some(lent) = holder.lent()
@@ -197,7 +198,7 @@ impl Models {
         self.executions.forget(tenant);
         self.notes.forget(tenant);
         self.statistics.remove(&tenant);
-        self.quarters.forget(tenant, storage)
+        self.quarter_hours.forget(tenant, storage)
     }
 
     /// Replays the records of executions whose write was deferred when the node stopped.
@@ -205,23 +206,23 @@ impl Models {
         &mut self,
         log: &EventLog,
         storage: &dyn Storage,
-        open_in: impl Fn(&StoredBase) -> Result<Vec<Arc<ExecutionRow>>, Failure>,
+        open_in: impl Fn(&StoredSnapshot) -> Result<Vec<Arc<ExecutionRow>>, Failure>,
     ) -> Result<(), Failure> {
         let mut open = None;
         for (tenant, folded) in self.folded.clone() {
             let Some(mut since) = folded.deferred_since else { continue };
             // Retention has pruned the first of these records, so continue from its compaction snapshot.
-            if let Some(base) = log.base().filter(|_| since <= log.begin(tenant).sequence)
-                && base.header().chain(tenant).1.sequence <= folded.sequence
+            if let Some(snapshot) = log.compaction_snapshot().filter(|_| since <= log.begin(tenant).sequence)
+                && snapshot.header().chain(tenant).1.sequence <= folded.sequence
             {
                 let open = match &mut open {
                     Some(open) => open,
-                    unread => unread.insert(open_in(&base)?),
+                    unread => unread.insert(open_in(&snapshot)?),
                 };
                 for row in open.extract_if(.., |row| row.tenant == tenant) {
                     self.executions.defer_unless_stored(Arc::unwrap_or_clone(row), since, None, storage)?;
                 }
-                since = base.header().chain(tenant).1.sequence + 1;
+                since = snapshot.header().chain(tenant).1.sequence + 1;
             }
             for record in log.walk_from(tenant, since.max(log.begin(tenant).sequence + 1)) {
                 let record = record?;
@@ -235,8 +236,8 @@ impl Models {
             }
         }
         self.executions.replayed();
-        if self.lacks_quarters {
-            self.quarters = Quarters::aggregate_all(storage, self.executions.all())?;
+        if self.lacks_quarter_hours {
+            self.quarter_hours = QuarterHours::aggregate_all(storage, self.executions.all())?;
         }
         Ok(())
     }
@@ -244,13 +245,13 @@ impl Models {
     /// Adds the changes and their checkpoints to a batch.
     pub(super) fn flush_into(&mut self, flush: Flush, batch: &mut Vec<Write>) -> ModelsFlush {
         self.unflushed = 0;
-        if std::mem::take(&mut self.lacks_quarters) {
-            batch.push(marker(Tree::Quarters));
+        if std::mem::take(&mut self.lacks_quarter_hours) {
+            batch.push(marker(Tree::QuarterHours));
         }
         let flush = ModelsFlush {
             executions: self.executions.flush_into(flush, batch),
             notes: self.notes.flush_into(batch),
-            quarters: self.quarters.flush_into(flush, batch),
+            quarter_hours: self.quarter_hours.flush_into(flush, batch),
             summaries: self.summaries.flush_into(batch),
         };
         // Update checkpoints whose tenants no longer have deferred executions.
@@ -275,7 +276,7 @@ impl Models {
     pub(super) fn flushed(&mut self, flush: &ModelsFlush) {
         self.executions.flushed(&flush.executions);
         self.notes.flushed(&flush.notes);
-        self.quarters.flushed(&flush.quarters);
+        self.quarter_hours.flushed(&flush.quarter_hours);
         self.summaries.flushed(&flush.summaries);
     }
 }

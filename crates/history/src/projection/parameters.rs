@@ -22,7 +22,7 @@ use escapement_domain::tasks::sealed::Sealed;
 use super::core::Core;
 use super::execution::ExecutionRow;
 use super::executions::decode;
-use crate::event_log::{BaseHeader, EventLog};
+use crate::event_log::{EventLog, SnapshotHeader};
 use crate::persistence::failure::Failure;
 use crate::persistence::keys;
 use crate::ports::Tree;
@@ -181,7 +181,7 @@ pub(super) fn copy_into_rows(
 /// Makes the rows independent of the events that a peer's compaction snapshot is about to replace. `state` is the snapshot's.
 pub(super) fn copy_before_repair(
     core: &Core,
-    header: &BaseHeader,
+    header: &SnapshotHeader,
     state: &ClusterState,
 ) -> Result<(), Failure> {
     let pruned = |tenant| header.chain(tenant).0.sequence;

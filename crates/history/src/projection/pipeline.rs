@@ -29,7 +29,7 @@ use super::executions::Flush;
 use super::intake::Intake;
 use super::models::{Models, ModelsFlush};
 use super::writing::write;
-use crate::event_log::{Appended, IncomingBase, LogFlush};
+use crate::event_log::{Appended, IncomingSnapshot, LogFlush};
 use crate::persistence::failure::Failure;
 use crate::ports::Files;
 
@@ -97,8 +97,8 @@ pub(super) struct Runner {
     syncing: Option<(BoxFuture<'static, io::Result<()>>, u64)>,
     fetching: Option<(BoxFuture<'static, Fetched>, TenantId)>,
     /// A peer's compaction snapshot being received, when that peer's log starts after the end of this one.
-    base: Option<IncomingBase>,
-    fetching_base: Option<(BoxFuture<'static, io::Result<Option<Bytes>>>, ())>,
+    snapshot: Option<IncomingSnapshot>,
+    fetching_snapshot: Option<(BoxFuture<'static, io::Result<Option<Bytes>>>, ())>,
     fetch_at: u64,
     flush_due: bool,
     sync_due: bool,
@@ -135,8 +135,8 @@ impl Runner {
             unsynced: false,
             syncing: None,
             fetching: None,
-            base: None,
-            fetching_base: None,
+            snapshot: None,
+            fetching_snapshot: None,
             fetch_at: 0,
             flush_due: false,
             sync_due: false,
@@ -177,7 +177,7 @@ impl Runner {
                 _ = tick.tick() => self.tick(),
                 _ = self.wanted.changed() => {}
                 () = core.output.flush_requested() => self.flush_due = true,
-                (outcome, ()) = completed(&mut self.fetching_base) => self.take_piece(outcome).await?,
+                (outcome, ()) = completed(&mut self.fetching_snapshot) => self.take_piece(outcome).await?,
                 entries = self.intake.next() => {
                     let Some(entries) = entries else { return self.finish().await };
                     self.fold_in_slices(entries).await?;

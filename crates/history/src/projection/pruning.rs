@@ -139,7 +139,8 @@ struct Round {
 
 /// Selects expired files, and makes the rows independent of them.
 fn prepare_round(core: &Core, before: &BTreeMap<TenantId, Timestamp>) -> Result<Round, Failure> {
-    let budget = ROUND_COPIED_BYTES.max(core.log.base().map_or(0, |base| base.bytes()));
+    let budget =
+        ROUND_COPIED_BYTES.max(core.log.compaction_snapshot().map_or(0, |snapshot| snapshot.bytes()));
     match prepare_within(core, before, budget) {
         // The round may have ended within a backlog that drained before the cutoff.
         Err(Failure::Files(error)) if error.kind() == io::ErrorKind::StorageFull => {
@@ -197,8 +198,8 @@ fn check_space(
     let Some((free, through)) = core.files.free_bytes().zip(through) else { return Ok(()) };
 
     let mut written = COPY_SPACE_FACTOR * copied_bytes;
-    let replaced =
-        old.values().map(|old| old.bytes).sum::<u64>() + core.log.base().map_or(0, |it| it.bytes());
+    let replaced = old.values().map(|old| old.bytes).sum::<u64>()
+        + core.log.compaction_snapshot().map_or(0, |it| it.bytes());
     if !core.files.has_archive() && free < written + AMPLE_SPACE_FACTOR * replaced {
         written += CompactionSnapshot::through(&core.log, through)?
             .limit_ledgers(core)?
@@ -236,23 +237,23 @@ fn prune_events(core: &Core, old: &BTreeMap<TenantId, ExpiredFiles>) -> Result<P
         prune_events.archived = bytes;
         return Ok(prune_events);
     }
-    if log.base().is_some_and(|known| bytes < known.bytes()) {
+    if log.compaction_snapshot().is_some_and(|known| bytes < known.bytes()) {
         return Ok(prune_events);
     }
 
     // A legal hold or a move may begin while the compaction snapshot is built, and while it is written.
     let is_allowed = || old.keys().all(|tenant| may_prune(core, *tenant));
-    let base = CompactionSnapshot::through(log, through)?.limit_ledgers(core)?;
+    let snapshot = CompactionSnapshot::through(log, through)?.limit_ledgers(core)?;
     if !is_allowed() {
         return Ok(prune_events);
     }
     let begin = |tenant: TenantId| old.get(&tenant).map_or_else(|| log.begin(tenant), |old| old.last);
     let begins: BTreeMap<TenantId, ChainHead> =
         log.heads().into_keys().map(|tenant| (tenant, begin(tenant))).collect_tree();
-    let base = base.stage(core.files.clone(), &begins).map_err(Failure::Files)?;
+    let snapshot = snapshot.stage(core.files.clone(), &begins).map_err(Failure::Files)?;
     // Readers wait while it is published, so the long sync comes first.
     core.files.sync().map_err(Failure::Files)?;
-    if log.prune(base, is_allowed)? {
+    if log.prune(snapshot, is_allowed)? {
         core.files.sync().map_err(Failure::Files)?;
         prune_events.removed = bytes;
     }

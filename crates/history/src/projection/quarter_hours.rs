@@ -23,7 +23,7 @@ use crate::persistence::keys;
 use crate::ports::{Storage, Tree, Write};
 
 /// The length of a quarter.
-pub const QUARTER: Span = Span::minutes(15);
+pub const QUARTER_HOUR: Span = Span::minutes(15);
 /// Rows per storage scan.
 const SCAN_BATCH: usize = 1_024;
 
@@ -32,7 +32,7 @@ type Key = (TenantId, u64);
 
 /// The quarters that changed since they were written.
 #[derive(Debug, Default)]
-pub(super) struct Quarters {
+pub(super) struct QuarterHours {
     changed: BTreeMap<Key, ExecutionAggregates>,
     dirty: BTreeSet<Key>,
     pub(super) live: LiveRollups,
@@ -40,24 +40,24 @@ pub(super) struct Quarters {
 
 /// The quarters that went into a batch.
 #[derive(Debug)]
-pub(super) struct QuartersFlush(BTreeSet<Key>);
+pub(super) struct QuarterHoursFlush(BTreeSet<Key>);
 
 /// Returns the number of the quarter that contains a time.
 fn number(at: Timestamp) -> u64 {
-    u64::try_from(at.0).unwrap_or(0) / QUARTER.0
+    u64::try_from(at.0).unwrap_or(0) / QUARTER_HOUR.0
 }
 
 /// Returns the start of the quarter with this number.
 fn begin(number: u64) -> Timestamp {
-    Timestamp(0).plus(Span(number * QUARTER.0))
+    Timestamp(0).plus(Span(number * QUARTER_HOUR.0))
 }
 
-impl Quarters {
+impl QuarterHours {
     /// Aggregates executions that are not stored yet.
     pub(super) fn of(rows: &[ExecutionRow]) -> Self {
-        let mut quarters = Self::default();
-        rows.iter().for_each(|row| quarters.add(row));
-        quarters
+        let mut quarter_hours = Self::default();
+        rows.iter().for_each(|row| quarter_hours.add(row));
+        quarter_hours
     }
 
     /// Aggregates all stored and in-memory executions, for a storage that has no quarters.
@@ -65,16 +65,16 @@ impl Quarters {
         storage: &dyn Storage,
         in_memory: impl Iterator<Item = Arc<ExecutionRow>>,
     ) -> Result<Self, Failure> {
-        let mut quarters = Self::default();
+        let mut quarter_hours = Self::default();
         for pair in scan_all(storage, Tree::Executions, SCAN_BATCH) {
             let (key, value) = pair?;
             // Skip the format marker.
             if keys::tenant_of(&key).is_some() {
-                quarters.add(&executions::decode(&value)?);
+                quarter_hours.add(&executions::decode(&value)?);
             }
         }
-        in_memory.for_each(|row| quarters.add(&row));
-        Ok(quarters)
+        in_memory.for_each(|row| quarter_hours.add(&row));
+        Ok(quarter_hours)
     }
 
     fn add(&mut self, row: &ExecutionRow) {
@@ -98,7 +98,7 @@ impl Quarters {
         let aggregates = match self.changed.entry(key) {
             Slot::Occupied(known) => known.into_mut(),
             Slot::Vacant(vacant) => {
-                let stored = storage.get(Tree::Quarters, &keys::numbered(tenant, key.1))?;
+                let stored = storage.get(Tree::QuarterHours, &keys::numbered(tenant, key.1))?;
                 let stored = stored.map(|bytes| decode(&bytes)).transpose()?.unwrap_or_default();
                 self.live.follow(live_key, &stored, now, storage)?;
                 vacant.insert(stored)
@@ -121,20 +121,20 @@ impl Quarters {
         Ok(())
     }
 
-    pub(super) fn flush_into(&mut self, flush: Flush, batch: &mut Vec<Write>) -> QuartersFlush {
+    pub(super) fn flush_into(&mut self, flush: Flush, batch: &mut Vec<Write>) -> QuarterHoursFlush {
         let flushing = std::mem::take(&mut self.dirty);
         batch.extend(flushing.iter().filter_map(|key| {
             let aggregates = self.changed.get(key)?;
-            self.live.note_quarter((key.0, begin(key.1)), aggregates);
+            self.live.note_quarter_hour((key.0, begin(key.1)), aggregates);
             let value = (!aggregates.is_empty()).then(|| aggregates.encode());
-            Some(Write { tree: Tree::Quarters, key: keys::numbered(key.0, key.1), value })
+            Some(Write { tree: Tree::QuarterHours, key: keys::numbered(key.0, key.1), value })
         }));
         self.live.flush_into(flush, batch);
-        QuartersFlush(flushing)
+        QuarterHoursFlush(flushing)
     }
 
     /// Evicts written quarters that have not changed since.
-    pub(super) fn flushed(&mut self, flush: &QuartersFlush) {
+    pub(super) fn flushed(&mut self, flush: &QuarterHoursFlush) {
         self.live.flushed();
         flush.0.iter().filter(|key| !self.dirty.contains(key)).for_each(|key| drop(self.changed.remove(key)));
     }
@@ -173,10 +173,10 @@ impl Quarters {
     ) -> Result<(), Failure> {
         let low = keys::numbered(tenant, 0);
         let high = keys::numbered(tenant, number(cutoff));
-        for (key, _) in storage.scan(Tree::Quarters, &low, &high, limit, false)? {
+        for (key, _) in storage.scan(Tree::QuarterHours, &low, &high, limit, false)? {
             let number = keys::number_of(&key);
             if number.is_some_and(|number| !self.changed.contains_key(&(tenant, number))) {
-                batch.push(Write { tree: Tree::Quarters, key, value: None });
+                batch.push(Write { tree: Tree::QuarterHours, key, value: None });
             }
         }
         Ok(())
@@ -193,7 +193,7 @@ fn stored(
     loop {
         let low = keys::numbered(tenant, range.start);
         let high = keys::numbered(tenant, range.end);
-        let pairs = storage.scan(Tree::Quarters, &low, &high, SCAN_BATCH, false)?;
+        let pairs = storage.scan(Tree::QuarterHours, &low, &high, SCAN_BATCH, false)?;
         let was_full = pairs.len() == SCAN_BATCH;
         found.extend(pairs.into_iter().filter_map(|(key, row)| Some((keys::number_of(&key)?, row))));
         match found.last() {
@@ -205,5 +205,5 @@ fn stored(
 
 fn decode(bytes: &[u8]) -> Result<ExecutionAggregates, Failure> {
     ExecutionAggregates::decode(bytes)
-        .map_err(|error| Failure::Row { tree: Tree::Quarters.name(), detail: error.to_string() })
+        .map_err(|error| Failure::Row { tree: Tree::QuarterHours.name(), detail: error.to_string() })
 }

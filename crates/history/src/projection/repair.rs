@@ -11,9 +11,9 @@ use escapement_base::identifier::TenantId;
 use escapement_boxed::boxed;
 use parking_lot::Mutex;
 
-use super::compaction::{decode_base, read_base};
+use super::compaction::{decode_snapshot, read_snapshot};
 use super::core::Core;
-use super::erasing::erase_in_base;
+use super::erasing::erase_in_snapshot;
 use super::handle::Projections;
 use super::parameters;
 use crate::event_log::block::first_sequence;
@@ -60,8 +60,8 @@ impl Projections {
     /// The damage that is not repaired yet, in the order in which to repair it.
     #[must_use]
     pub fn open_damage(&self) -> Vec<(DamagedPart, DamagedFile)> {
-        if let Some(damaged) = self.log().base().and_then(|base| base.damage()) {
-            self.log().damage().report(DamagedPart::Base, damaged);
+        if let Some(damaged) = self.log().compaction_snapshot().and_then(|snapshot| snapshot.damage()) {
+            self.log().damage().report(DamagedPart::CompactionSnapshot, damaged);
         }
         self.log().damage().open()
     }
@@ -113,17 +113,19 @@ impl Projections {
         let repaired = match part {
             DamagedPart::Events { tenant, first } => repair_events(core, tenant, first, peer).await?,
             // Pruning has replaced the snapshot that a reader failed on.
-            DamagedPart::Base if core.log.base().is_some_and(|base| base.damage().is_none()) => {
+            DamagedPart::CompactionSnapshot
+                if core.log.compaction_snapshot().is_some_and(|snapshot| snapshot.damage().is_none()) =>
+            {
                 Repaired::Unneeded
             }
-            DamagedPart::Base => {
-                if let Some(damaged) = core.log.base().and_then(|base| base.damage()) {
+            DamagedPart::CompactionSnapshot => {
+                if let Some(damaged) = core.log.compaction_snapshot().and_then(|snapshot| snapshot.damage()) {
                     blocking(core, move |core| {
                         core.log.damage().quarantine(&*core.files, part, &damaged.file)
                     })
                     .await?;
                 }
-                repair_base(core, peer.ok_or_else(no_copy)?).await?
+                repair_snapshot(core, peer.ok_or_else(no_copy)?).await?
             }
             DamagedPart::Output { file } => {
                 blocking(core, move |core| core.output.salvage(file)).await?;
@@ -192,7 +194,7 @@ async fn replace(core: &Arc<Core>, mut extent: Extent, peer: Option<&dyn History
             let begins = blocks.first().and_then(|block| first_sequence(block)).ok_or_else(no_copy)?;
             if begins > next {
                 // The peer has pruned these events, so its compaction snapshot replaces them.
-                repair_base(core, peer.ok_or_else(no_copy)?).await?;
+                repair_snapshot(core, peer.ok_or_else(no_copy)?).await?;
                 let is_covered = core.log.begin(tenant).sequence >= next;
                 let is_left = core.log.extent(tenant, extent.first).is_some();
                 return if is_covered && !is_left { Ok(Repaired::Replaced) } else { Err(no_copy()) };
@@ -232,7 +234,7 @@ async fn replace(core: &Arc<Core>, mut extent: Extent, peer: Option<&dyn History
 async fn keep_parameters(core: &Arc<Core>, pieces: Vec<Bytes>) -> io::Result<()> {
     blocking(core, move |core| {
         let mut rest = pieces.iter();
-        read_base(&mut PieceReader::new(move || Ok(rest.next().map(|piece| piece.to_vec()))))
+        read_snapshot(&mut PieceReader::new(move || Ok(rest.next().map(|piece| piece.to_vec()))))
             .and_then(|(header, state)| parameters::copy_before_repair(core, &header, &state))
             .map_err(|failure| failure.to_io())
     })
@@ -247,9 +249,9 @@ async fn keep_parameters(core: &Arc<Core>, pieces: Vec<Bytes>) -> io::Result<()>
     }
 }
 
-async fn repair_base(core: &Arc<Core>, peer: &dyn History) -> io::Result<Repaired> {
+async fn repair_snapshot(core: &Arc<Core>, peer: &dyn History) -> io::Result<Repaired> {
     let mut pieces: Vec<Bytes> = Vec::new();
-    while let Some(piece) = peer.fetch_base(pieces.len() as u64).await? {
+    while let Some(piece) = peer.fetch_snapshot(pieces.len() as u64).await? {
         pieces.push(piece);
     }
     if !pieces.is_empty() {
@@ -257,10 +259,10 @@ async fn repair_base(core: &Arc<Core>, peer: &dyn History) -> io::Result<Repaire
     }
 
     blocking(core, move |core| {
-        core.log.install_base(&core.files, &pieces, decode_base)?;
+        core.log.install_snapshot(&core.files, &pieces, decode_snapshot)?;
         // The peer may not have erased deleted tenants from its snapshot yet.
         for (tenant, deletion) in core.machine.read(|state| state.deletions().clone()) {
-            if !erase_in_base(core, tenant, deletion).map_err(|failure| failure.to_io())? {
+            if !erase_in_snapshot(core, tenant, deletion).map_err(|failure| failure.to_io())? {
                 return Err(io::Error::other("a backup or an audit is reading the event log"));
             }
         }

@@ -9,8 +9,8 @@ use escapement_base::timestamp::{LogTime, Timestamp};
 use escapement_domain::messages::record::{Record, RecordHeader};
 use escapement_domain::state::ClusterState;
 
-use super::compaction::read_base;
-use crate::event_log::{BaseHeader, EventLog, merged, merged_from};
+use super::compaction::read_snapshot;
+use crate::event_log::{EventLog, SnapshotHeader, merged, merged_from};
 use crate::persistence::failure::{Failure, HashChainError, HashChainErrorKind};
 
 /// Where a replay ends.
@@ -32,15 +32,16 @@ pub enum Until {
 impl Until {
     /// Returns an error if this point precedes the compaction snapshot, which cannot be rewound.
     #[must_use]
-    pub fn check_not_pruned(self, base: &BaseHeader, state: &ClusterState) -> Option<HashChainError> {
+    pub fn check_not_pruned(self, snapshot: &SnapshotHeader, state: &ClusterState) -> Option<HashChainError> {
         let (tenant, sequence, is_before) = match self {
             Self::Record { tenant, sequence } => {
-                (tenant, sequence, sequence <= base.chain(tenant).1.sequence)
+                (tenant, sequence, sequence <= snapshot.chain(tenant).1.sequence)
             }
-            Self::LogIndex(index) => (TenantId::CLUSTER, 1, index < base.log_index),
+            Self::LogIndex(index) => (TenantId::CLUSTER, 1, index < snapshot.log_index),
             Self::Time(time) => (TenantId::CLUSTER, 1, time < state.log_time()),
         };
-        is_before.then(|| HashChainError::new(tenant, sequence, HashChainErrorKind::LetGo { begin: base.at }))
+        is_before
+            .then(|| HashChainError::new(tenant, sequence, HashChainErrorKind::LetGo { begin: snapshot.at }))
     }
 
     /// The point after everything stamped at or before `at`, according to the cluster's own hash chain. If a
@@ -78,7 +79,7 @@ pub struct Replayed {
 impl Replayed {
     /// Starts from the state of a compaction snapshot.
     #[must_use]
-    pub fn from_base(header: &BaseHeader, replica: ClusterState) -> Self {
+    pub fn from_snapshot(header: &SnapshotHeader, replica: ClusterState) -> Self {
         let records = header.chains.iter().map(|chain| chain.head.sequence).sum();
         Self { replica, records, log_index: header.log_index, is_partial: header.is_partial }
     }
@@ -101,18 +102,20 @@ pub fn replay_with(
     until: Option<Until>,
     visit: impl FnMut(&Record, &ClusterState),
 ) -> Result<Replayed, HashChainError> {
-    let Some(base) = log.base() else { return fold(Replayed::default(), merged(log)?, until, visit) };
+    let Some(snapshot) = log.compaction_snapshot() else {
+        return fold(Replayed::default(), merged(log)?, until, visit);
+    };
     let unreadable = |failure: Failure| match failure {
         Failure::Damaged(error) => error,
         other => HashChainError::new(TenantId::CLUSTER, 0, HashChainErrorKind::Unreadable(other.to_string())),
     };
-    let (header, replica) = read_base(&mut base.contents()).map_err(unreadable)?;
+    let (header, replica) = read_snapshot(&mut snapshot.contents()).map_err(unreadable)?;
     if let Some(error) = until.and_then(|until| until.check_not_pruned(&header, &replica)) {
         return Err(error);
     }
     let chains = log.heads().into_keys().map(|tenant| (tenant, header.chain(tenant).1.sequence + 1));
     let records = merged_from(log, chains.collect::<Vec<_>>())?;
-    fold(Replayed::from_base(&header, replica), records, until, visit)
+    fold(Replayed::from_snapshot(&header, replica), records, until, visit)
 }
 
 /// Continues a replay with the following records from any source, in creation order. Passes each record and

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use escapement_base::identifier::TenantId;
 
-use crate::event_log::{StoredBase, owner_of};
+use crate::event_log::{StoredSnapshot, owner_of};
 use crate::persistence::frames;
 use crate::persistence::keys;
 use crate::ports::{Files, Tree, Write};
@@ -56,6 +56,6 @@ pub fn encrypt_files(files: &dyn Files) -> io::Result<u64> {
 ///
 /// # Errors
 /// As [`encrypt_files`].
-pub fn rewrite_base(files: &Arc<dyn Files>) -> io::Result<()> {
-    StoredBase::newest(files)?.map_or(Ok(()), |base| base.rewrite())
+pub fn rewrite_snapshot(files: &Arc<dyn Files>) -> io::Result<()> {
+    StoredSnapshot::newest(files)?.map_or(Ok(()), |snapshot| snapshot.rewrite())
 }

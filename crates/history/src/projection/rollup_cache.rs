@@ -25,15 +25,15 @@ use super::core::Core;
 use super::execution::ExecutionRow;
 use super::handle::Projections;
 use super::listing::ExecutionQuery;
-use super::quarter_hours::QUARTER;
+use super::quarter_hours::QUARTER_HOUR;
 use super::rollup::{Rollup, RollupCollector};
 use crate::persistence::failure::Failure;
 use crate::persistence::keys::{self, first_at};
 use crate::ports::{Storage, Tree, Write};
 
 /// The lengths of rollups, longest first. Each is a multiple of the next.
-const LEVELS: [Span; 4] = [Span::hours(24), Span::hours(4), Span::hours(1), QUARTER];
-const QUARTER_LEVEL: usize = LEVELS.len() - 1;
+const LEVELS: [Span; 4] = [Span::hours(24), Span::hours(4), Span::hours(1), QUARTER_HOUR];
+const QUARTER_HOUR_LEVEL: usize = LEVELS.len() - 1;
 /// A period with fewer executions has no rollup, because reading them is as cheap.
 const EXECUTIONS_MIN: u64 = 256;
 /// A tenant with fewer executions gets no rollups in the background, because no reader needs them.
@@ -46,7 +46,7 @@ const TASKS_PER_CHUNK: usize = 256;
 const BYTES_MAX: usize = 16 << 20;
 /// Caches share the tree of the quarters, under a prefix that no tenant's key has. A release without them
 /// never reads those keys, whereas it would reject a journal that names an unknown tree.
-const TREE: Tree = Tree::Quarters;
+const TREE: Tree = Tree::QuarterHours;
 const KEY_PREFIX: &[u8] = b"cache";
 
 type Window = (Timestamp, Timestamp);
@@ -56,7 +56,7 @@ type StoredRollup = (Header, Vec<Vec<u8>>);
 /// The first row of a rollup. The rows of its tasks follow.
 #[derive(Debug, Serialize, Deserialize)]
 struct Header {
-    quarters: ExecutionAggregates,
+    quarter_hours: ExecutionAggregates,
     total: Rollup,
     /// Whether the tasks are stored. They are not if there were too many.
     has_tasks: bool,
@@ -76,7 +76,7 @@ struct Period {
     level: usize,
     from: Timestamp,
     /// The sum of its quarters now.
-    quarters: ExecutionAggregates,
+    quarter_hours: ExecutionAggregates,
 }
 
 impl Period {
@@ -135,9 +135,9 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
         .map_err(|error| Failure::Row { tree: TREE.name(), detail: error.to_string() })
 }
 
-fn sum(quarters: &[(Timestamp, ExecutionAggregates)]) -> ExecutionAggregates {
+fn sum(quarter_hours: &[(Timestamp, ExecutionAggregates)]) -> ExecutionAggregates {
     let mut sum = ExecutionAggregates::default();
-    quarters.iter().for_each(|(_, quarter)| sum.join(quarter));
+    quarter_hours.iter().for_each(|(_, quarter_hour)| sum.join(quarter_hour));
     sum
 }
 
@@ -145,25 +145,26 @@ fn sum(quarters: &[(Timestamp, ExecutionAggregates)]) -> ExecutionAggregates {
 fn plan(
     (from, to): Window,
     level: usize,
-    quarters: &[(Timestamp, ExecutionAggregates)],
+    quarter_hours: &[(Timestamp, ExecutionAggregates)],
     pieces: &mut Vec<Piece>,
 ) {
     if from >= to {
         return;
     }
     let Some(&length) = LEVELS.get(level) else { return pieces.push(Piece::Rows((from, to))) };
-    let place = |instant: Timestamp| quarters.partition_point(|(at, _)| *at < instant);
+    let place = |instant: Timestamp| quarter_hours.partition_point(|(at, _)| *at < instant);
     let mut covered = from;
-    for group in quarters[place(from)..place(to)].chunk_by(|a, b| a.0.floor(length) == b.0.floor(length)) {
+    for group in quarter_hours[place(from)..place(to)].chunk_by(|a, b| a.0.floor(length) == b.0.floor(length))
+    {
         let begin = group[0].0.floor(length);
-        let count: u64 = group.iter().map(|(_, quarter)| quarter.count()).sum();
+        let count: u64 = group.iter().map(|(_, quarter_hour)| quarter_hour.count()).sum();
         if begin >= from && begin.plus(length) <= to && count >= EXECUTIONS_MIN {
-            plan((covered, begin), level + 1, quarters, pieces);
-            pieces.push(Piece::Period(Box::new(Period { level, from: begin, quarters: sum(group) })));
+            plan((covered, begin), level + 1, quarter_hours, pieces);
+            pieces.push(Piece::Period(Box::new(Period { level, from: begin, quarter_hours: sum(group) })));
             covered = begin.plus(length);
         }
     }
-    plan((covered, to), level + 1, quarters, pieces);
+    plan((covered, to), level + 1, quarter_hours, pieces);
 }
 
 /// Encodes a rollup's tasks. Each is encoded separately, so that a reader can skip those it does not select.
@@ -195,42 +196,43 @@ fn rows_of(key: &[u8], header: &Header, chunks: &[Vec<u8>]) -> Vec<Write> {
 }
 
 /// The rows of a quarter's rollup, unless it is too small to have one.
-pub(super) fn rows_of_quarter(
+pub(super) fn rows_of_quarter_hour(
     tenant: TenantId,
     from: Timestamp,
-    quarter: &ExecutionAggregates,
+    quarter_hour: &ExecutionAggregates,
     tasks: &BTreeMap<TaskId, Rollup>,
 ) -> Vec<Write> {
-    if quarter.count() < EXECUTIONS_MIN {
+    if quarter_hour.count() < EXECUTIONS_MIN {
         return Vec::new();
     }
-    let mut header = Header { quarters: quarter.clone(), total: Rollup::default(), has_tasks: true };
+    let mut header =
+        Header { quarter_hours: quarter_hour.clone(), total: Rollup::default(), has_tasks: true };
     tasks.values().for_each(|task| header.total.join(task));
     // A quarter only gains tasks, so this overwrites every chunk of an earlier rollup.
-    rows_of(&rollup_key(tenant, QUARTER_LEVEL, from), &header, &chunks_of(tasks))
+    rows_of(&rollup_key(tenant, QUARTER_HOUR_LEVEL, from), &header, &chunks_of(tasks))
 }
 
 /// Reads a rollup's header, unless it is missing or outdated.
 fn load_header(
     storage: &dyn Storage,
     key: &[u8],
-    quarters: &ExecutionAggregates,
+    quarter_hours: &ExecutionAggregates,
 ) -> Result<Option<Header>, Failure> {
     // A header that cannot be decoded is from another release, and is replaced.
     let header = storage.get(TREE, key)?.and_then(|bytes| decode::<Header>(&bytes).ok());
-    Ok(header.filter(|header| header.quarters == *quarters))
+    Ok(header.filter(|header| header.quarter_hours == *quarter_hours))
 }
 
 /// Reads the tasks of a quarter's rollup, if it is current and has at most `tasks_max`.
-pub(super) fn load_quarter(
+pub(super) fn load_quarter_hour(
     storage: &dyn Storage,
     tenant: TenantId,
     from: Timestamp,
-    quarter: &ExecutionAggregates,
+    quarter_hour: &ExecutionAggregates,
     tasks_max: usize,
 ) -> Result<Option<BTreeMap<TaskId, Rollup>>, Failure> {
-    let key = rollup_key(tenant, QUARTER_LEVEL, from);
-    if load_header(storage, &key, quarter)?.is_none() {
+    let key = rollup_key(tenant, QUARTER_HOUR_LEVEL, from);
+    if load_header(storage, &key, quarter_hour)?.is_none() {
         return Ok(None);
     }
 
@@ -242,7 +244,7 @@ pub(super) fn load_quarter(
             return Ok(None);
         }
     }
-    let is_whole = found.total.metrics.count() == quarter.count();
+    let is_whole = found.total.metrics.count() == quarter_hour.count();
     Ok((is_whole && found.tasks.len() <= tasks_max).then_some(found.tasks))
 }
 
@@ -278,8 +280,8 @@ impl Projections {
             let query = ExecutionQuery { from: Some(from), to: Some(to), ..ExecutionQuery::newest(1) };
             self.unresolved_executions(tenant, &query).map(|page| page.items.is_empty())
         };
-        let last = to.floor(QUARTER);
-        let end = last.plus(QUARTER);
+        let last = to.floor(QUARTER_HOUR);
+        let end = last.plus(QUARTER_HOUR);
         // The rest of a pruned quarter only seems empty: its rollup still counts the executions.
         let adds_none = from <= last && last < to && is_empty(to, end)? && !is_empty(last, to)?;
         Ok((from, if adds_none { end } else { to }))
@@ -294,7 +296,7 @@ impl Projections {
     ) -> BoxFuture<'a, Result<(), Failure>> {
         async move {
             let mut pieces = Vec::new();
-            plan(range, level, &self.quarters(tenant, range.0, range.1)?, &mut pieces);
+            plan(range, level, &self.quarter_hours(tenant, range.0, range.1)?, &mut pieces);
             for piece in pieces {
                 match piece {
                     Piece::Rows(range) => self.collect_rows(tenant, range, collector).await?,
@@ -328,9 +330,9 @@ impl Projections {
         period: &Period,
         collector: &mut RollupCollector<'_>,
     ) -> Result<(), Failure> {
-        if period.level == QUARTER_LEVEL {
+        if period.level == QUARTER_HOUR_LEVEL {
             // It is copied, because a filter takes other locks.
-            let live = self.core().models.read().quarters.live.tasks((tenant, period.from)).cloned();
+            let live = self.core().models.read().quarter_hours.live.tasks((tenant, period.from)).cloned();
             if let Some(tasks) = live {
                 for (task, rollup) in &tasks {
                     if collector.selects(*task) {
@@ -374,7 +376,7 @@ impl Projections {
         let key = period.key(tenant);
         // Hold the lock, so that the header and the chunks are from the same build.
         let _cache = core.cache.lock();
-        let Some(header) = load_header(&*core.storage, &key, &period.quarters)? else {
+        let Some(header) = load_header(&*core.storage, &key, &period.quarter_hours)? else {
             return Ok(None);
         };
         let mut chunks = Vec::new();
@@ -391,11 +393,14 @@ impl Projections {
         let mut built = RollupCollector::by_task(None);
         self.collect_from_level(tenant, (from, to), period.level + 1, &mut built).await?;
         let chunks = chunks_of(&built.tasks);
-        let header =
-            Header { quarters: period.quarters.clone(), total: built.total, has_tasks: !built.overflowed };
+        let header = Header {
+            quarter_hours: period.quarter_hours.clone(),
+            total: built.total,
+            has_tasks: !built.overflowed,
+        };
         let core = self.core();
         let _cache = core.cache.lock();
-        if sum(&self.quarters(tenant, from, to)?) == period.quarters {
+        if sum(&self.quarter_hours(tenant, from, to)?) == period.quarter_hours {
             let key = period.key(tenant);
             let mut batch = rows_of(&key, &header, &chunks);
             let old = core.storage.scan(TREE, &key, &keys::end_of(key.clone()), usize::MAX, false)?;
@@ -419,9 +424,9 @@ impl Projections {
             let statistics = self.statistics(tenant);
             let count: u64 = Status::ALL.into_iter().map(|status| statistics.count(status)).sum();
             if count >= TENANT_EXECUTIONS_MIN {
-                let past = (Timestamp(0), now.floor(QUARTER));
+                let past = (Timestamp(0), now.floor(QUARTER_HOUR));
                 let mut pieces = Vec::new();
-                plan(past, 0, &self.quarters(tenant, past.0, past.1)?, &mut pieces);
+                plan(past, 0, &self.quarter_hours(tenant, past.0, past.1)?, &mut pieces);
                 for piece in pieces {
                     if let Piece::Period(period) = piece {
                         self.collect_period(tenant, &period, &mut RollupCollector::default()).await?;
@@ -471,25 +476,25 @@ impl Projections {
         &self,
         tenant: TenantId,
         (from, to): (Timestamp, Timestamp),
-        quarter: &RollupCollector<'_>,
+        quarter_hour: &RollupCollector<'_>,
     ) -> Result<(), Failure> {
         let mut batch = Vec::new();
         for (level, length) in LEVELS.into_iter().enumerate() {
             let mut built = RollupCollector::by_task(None);
-            for _ in 0..length.0 / QUARTER.0 {
-                quarter.tasks.iter().for_each(|(task, rollup)| built.join(*task, rollup));
+            for _ in 0..length.0 / QUARTER_HOUR.0 {
+                quarter_hour.tasks.iter().for_each(|(task, rollup)| built.join(*task, rollup));
             }
             let chunks = chunks_of(&built.tasks);
             let header =
-                Header { quarters: built.total.metrics.clone(), total: built.total, has_tasks: true };
+                Header { quarter_hours: built.total.metrics.clone(), total: built.total, has_tasks: true };
             for from in
                 std::iter::successors(Some(from), |at| Some(at.plus(length))).take_while(|at| *at < to)
             {
-                let period = Period { level, from, quarters: ExecutionAggregates::default() };
+                let period = Period { level, from, quarter_hours: ExecutionAggregates::default() };
                 batch.extend(rows_of(&period.key(tenant), &header, &chunks));
-                if length == QUARTER {
-                    let key = keys::numbered(tenant, from.0.unsigned_abs() / QUARTER.0);
-                    batch.push(Write { tree: TREE, key, value: Some(header.quarters.encode()) });
+                if length == QUARTER_HOUR {
+                    let key = keys::numbered(tenant, from.0.unsigned_abs() / QUARTER_HOUR.0);
+                    batch.push(Write { tree: TREE, key, value: Some(header.quarter_hours.encode()) });
                 }
             }
         }

@@ -12,7 +12,7 @@ use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
 use serde::{Deserialize, Serialize};
 
-use super::compaction::decode_base;
+use super::compaction::decode_snapshot;
 use super::core::Core;
 use super::handle::Projections;
 use super::repair::blocking;
@@ -69,7 +69,7 @@ impl Projections {
     #[boxed]
     pub async fn scrub(&self, cursor: ScrubCursor, output_expired: Timestamp) -> io::Result<ScrubStep> {
         blocking(self.core(), move |core| match cursor {
-            ScrubCursor::Base => scrub_base(core),
+            ScrubCursor::Base => scrub_snapshot(core),
             ScrubCursor::Events { tenant, from } => scrub_events(core, TenantId(tenant), from),
             ScrubCursor::Output { from } => Ok(match core.output.scrub(from)? {
                 Some((file, bytes)) => step(bytes, ScrubCursor::Output { from: file + 1 }),
@@ -87,8 +87,8 @@ impl Projections {
     /// If a read fails for a reason other than damage.
     pub fn verify_newest_files(&self, bytes: u64) -> io::Result<()> {
         let core = self.core();
-        if core.log.base().is_some_and(|base| base.bytes() <= bytes) {
-            scrub_base(core)?;
+        if core.log.compaction_snapshot().is_some_and(|snapshot| snapshot.bytes() <= bytes) {
+            scrub_snapshot(core)?;
         }
         let newest_first = |tenant| core.log.extents(tenant).into_iter().rev().enumerate();
         let mut extents: Vec<(usize, Extent)> = core.log.heads().into_keys().flat_map(newest_first).collect();
@@ -119,11 +119,11 @@ fn unless_damage(outcome: io::Result<()>) -> io::Result<()> {
     outcome.or_else(|error| if is_damage(&error) { Ok(()) } else { Err(error) })
 }
 
-fn scrub_base(core: &Core) -> io::Result<ScrubStep> {
+fn scrub_snapshot(core: &Core) -> io::Result<ScrubStep> {
     core.log.report_missing_files();
-    let base = core.log.base();
-    unless_damage(base.as_ref().map_or(Ok(()), |base| base.verify(decode_base)))?;
-    let bytes = base.map_or(0, |base| base.bytes());
+    let snapshot = core.log.compaction_snapshot();
+    unless_damage(snapshot.as_ref().map_or(Ok(()), |snapshot| snapshot.verify(decode_snapshot)))?;
+    let bytes = snapshot.map_or(0, |snapshot| snapshot.bytes());
     Ok(step(bytes, ScrubCursor::Events { tenant: 0, from: 0 }))
 }
 

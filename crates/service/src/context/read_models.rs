@@ -30,8 +30,8 @@ pub use escapement_history::output::{LineStream, OutputCursor, OutputLine, Outpu
 pub use escapement_history::projection::{
     AttemptEnding, AttemptRow, AttemptWorker, DIGEST_EVENTS, EventDigest, ExecutionAggregates,
     ExecutionMetrics, ExecutionPage, ExecutionQuery, ExecutionRow, LIVE_ROLLUP_TASKS_MAX, Mark, MarkedPage,
-    MillisHistogram, Percentiles, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics, StepRounds,
-    StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
+    MillisHistogram, Percentiles, QUARTER_HOUR, ROLLUP_TASKS_MAX, Rollup, RollupCollector, Statistics,
+    StepRounds, StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
 };
 
 /// Why this node cannot read history. Use another node.

@@ -70,7 +70,8 @@ impl Recomputed {
 
         let mut folded = 0;
         if this.head.sequence > 0 {
-            let base = Seed::base_state(log.base().as_deref()).map_err(AuditError::from)?;
+            let base =
+                Seed::snapshot_state(log.compaction_snapshot().as_deref()).map_err(AuditError::from)?;
             let seed = Seed::in_archive(archive, base.as_ref(), tenant)?.ok_or_else(|| {
                 Failure::stopped(
                     "the tenant's first events were pruned, and the state that replaces them is missing",

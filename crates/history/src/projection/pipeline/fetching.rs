@@ -11,7 +11,7 @@ use escapement_base::identifier::TenantId;
 use futures::future::BoxFuture;
 
 use super::Runner;
-use crate::event_log::{FetchError, IncomingBase, last_sequence};
+use crate::event_log::{FetchError, IncomingSnapshot, last_sequence};
 use crate::persistence::failure::{Failure, FetchRejection};
 use crate::projection::executions::Flush;
 
@@ -27,9 +27,9 @@ impl Runner {
         if self.ticks < self.fetch_at {
             return;
         }
-        if let Some(base) = &self.base {
-            if self.fetching_base.is_none() {
-                self.fetching_base = Some((history.fetch_base(base.pieces()), ()));
+        if let Some(snapshot) = &self.snapshot {
+            if self.fetching_snapshot.is_none() {
+                self.fetching_snapshot = Some((history.fetch_snapshot(snapshot.pieces()), ()));
             }
             return;
         }
@@ -67,14 +67,14 @@ impl Runner {
     /// Handles a chunk of a peer's compaction snapshot. After the last one, the local log starts where the
     /// peer's does.
     pub(super) async fn take_piece(&mut self, outcome: io::Result<Option<Bytes>>) -> Result<(), Failure> {
-        let Some(mut base) = self.base.take() else { return Ok(()) };
+        let Some(mut snapshot) = self.snapshot.take() else { return Ok(()) };
         match outcome {
             Ok(Some(piece)) => {
-                base.put(&piece).map_err(Failure::Files)?;
-                self.base = Some(base);
+                snapshot.put(&piece).map_err(Failure::Files)?;
+                self.snapshot = Some(snapshot);
                 return Ok(());
             }
-            Ok(None) if base.pieces() > 0 => {}
+            Ok(None) if snapshot.pieces() > 0 => {}
             nothing => {
                 // The fetch restarts when the records are rejected again.
                 tracing::debug!(?nothing, "cannot fetch the compaction snapshot");
@@ -83,8 +83,8 @@ impl Runner {
             }
         }
         self.write_all(Flush::At(self.ticks)).await?;
-        match base.publish(&self.core.files).await {
-            Ok(base) => self.core.log.adopt(base),
+        match snapshot.publish(&self.core.files).await {
+            Ok(snapshot) => self.core.log.adopt(snapshot),
             Err(error)
                 if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) =>
             {
@@ -118,7 +118,7 @@ impl Runner {
                         found,
                         "the peer has pruned older events; fetching its compaction snapshot"
                     );
-                    self.base = Some(IncomingBase::begin(core.files.clone()));
+                    self.snapshot = Some(IncomingSnapshot::begin(core.files.clone()));
                     return Ok(());
                 }
                 Err(FetchError::Refused(error)) => {

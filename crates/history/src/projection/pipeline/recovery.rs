@@ -39,7 +39,7 @@ impl Runner {
                 outcome => return outcome,
             };
             let is_reported = !core.log.damage().open().is_empty()
-                || core.log.base().is_some_and(|base| base.damage().is_some())
+                || core.log.compaction_snapshot().is_some_and(|snapshot| snapshot.damage().is_some())
                 || repaired.has_changed().unwrap_or(false);
             if !is_reported {
                 return Err(failure);
@@ -65,10 +65,9 @@ impl Runner {
         let core = self.core.clone();
         if !core.models.read().can_resume_from(&core.log) {
             let empty = Models::reset(&*core.storage)?;
-            *core.models.write() = core
-                .log
-                .base()
-                .map_or(Ok(empty), |base| Ok::<_, Failure>(CompactionSnapshot::open(&base)?.models))?;
+            *core.models.write() = core.log.compaction_snapshot().map_or(Ok(empty), |snapshot| {
+                Ok::<_, Failure>(CompactionSnapshot::open(&snapshot)?.models)
+            })?;
         }
         core.models.write().replay_deferred(&core.log, &*core.storage, open_executions)?;
         core.resume_ledgers()?;

@@ -38,8 +38,11 @@ impl History for Peer {
         Box::pin(std::future::ready(response))
     }
 
-    fn fetch_base(&self, piece: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>> {
-        let piece = self.log.base().map_or(Ok(None), |base| base.piece(piece));
+    fn fetch_snapshot(&self, piece: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>> {
+        let piece = self
+            .log
+            .compaction_snapshot()
+            .map_or(Ok(None), |compaction_snapshot| compaction_snapshot.piece(piece));
         Box::pin(std::future::ready(piece.map(|piece| piece.map(Bytes::from))))
     }
 }

@@ -27,7 +27,7 @@ proptest! {
         let (world, storage) = folded(|world| world.play(&numbers));
         let rebuilt = storage.copy();
         // Missing quarters are aggregated from executions instead of triggering a rebuild.
-        let which = if Tree::DERIVED[which] == Tree::Quarters { Tree::Checkpoints } else { Tree::DERIVED[which] };
+        let which = if Tree::DERIVED[which] == Tree::QuarterHours { Tree::Checkpoints } else { Tree::DERIVED[which] };
         rebuilt.clear(which).expect("memory");
         local(async {
             let projections = Projections::start(world.machine.clone(), rebuilt.clone(), rebuilt.files()).expect("opens");
@@ -114,16 +114,16 @@ proptest! {
             for tenant in [ACME, TenantId(2)] {
                 let rows = projections.executions(tenant, &ExecutionQuery::newest(10_000)).expect("memory").items;
                 let mut one_by_one = ExecutionAggregates::default();
-                let mut by_quarter = ExecutionAggregates::default();
+                let mut by_quarter_hour = ExecutionAggregates::default();
                 let mut by_task = ExecutionAggregates::default();
                 rows.iter().for_each(|row| one_by_one.add(&ExecutionMetrics::whole(row)));
-                for (_, aggregates) in projections.quarters(tenant, from, to).expect("memory") {
-                    by_quarter.join(&aggregates);
+                for (_, aggregates) in projections.quarter_hours(tenant, from, to).expect("memory") {
+                    by_quarter_hour.join(&aggregates);
                 }
                 let tasks = rows.iter().map(|row| row.task).collect();
                 projections.each_of_tasks(tenant, &tasks, (from, to), &mut |_, _, metrics| by_task.add(metrics)).expect("memory");
                 let one_by_one = one_by_one.without_maxima();
-                assert_eq!(by_quarter.without_maxima(), one_by_one);
+                assert_eq!(by_quarter_hour.without_maxima(), one_by_one);
                 assert_eq!(by_task.without_maxima(), one_by_one);
                 let failed = rows.iter().filter(|row| row.status.is_failure()).map(|row| (row.id, row.task));
                 assert_eq!(projections.failures(tenant, (from, to), 10_000).expect("memory"), failed.collect::<Vec<_>>());
@@ -141,7 +141,7 @@ proptest! {
         let (world, storage) = folded(|world| world.play(&numbers));
         local(async {
             let crashed = Arc::new(storage.crashed(kept.min(storage.unsynced())));
-            crashed.clear(Tree::Quarters).expect("memory");
+            crashed.clear(Tree::QuarterHours).expect("memory");
             let machine = Arc::new(LocalReplica::default());
             let files = crashed.files();
             let projections = Projections::start(machine.clone(), crashed.clone(), files).expect("opens");
@@ -149,16 +149,16 @@ proptest! {
             projections.wait_folded(machine.applied()).await.expect("folded");
             for tenant in [ACME, TenantId(2)] {
                 let mut one_by_one = ExecutionAggregates::default();
-                let mut by_quarter = ExecutionAggregates::default();
+                let mut by_quarter_hour = ExecutionAggregates::default();
                 let rows = projections.executions(tenant, &ExecutionQuery::newest(10_000)).expect("memory").items;
                 rows.iter().for_each(|row| one_by_one.add(&ExecutionMetrics::whole(row)));
-                for (_, aggregates) in projections.quarters(tenant, Timestamp(0), Timestamp(i64::MAX)).expect("memory") {
-                    by_quarter.join(&aggregates);
+                for (_, aggregates) in projections.quarter_hours(tenant, Timestamp(0), Timestamp(i64::MAX)).expect("memory") {
+                    by_quarter_hour.join(&aggregates);
                 }
-                assert_eq!(by_quarter.without_maxima(), one_by_one.without_maxima());
+                assert_eq!(by_quarter_hour.without_maxima(), one_by_one.without_maxima());
             }
             projections.stop().await.expect("written");
-            assert_eq!(crashed.get(Tree::Quarters, &[]).expect("memory"), storage.get(Tree::Quarters, &[]).expect("memory"));
+            assert_eq!(crashed.get(Tree::QuarterHours, &[]).expect("memory"), storage.get(Tree::QuarterHours, &[]).expect("memory"));
         });
     }
 }

@@ -91,9 +91,9 @@ fn parameters_are_stored_once_and_outlive_their_events_with_their_execution() {
         storage.files().set_free_bytes(5_000_000);
         projections.prune_events([(ACME, Timestamp(world.now + 1))].into()).await.expect("pruned");
         assert!(projections.warnings().is_empty());
-        let base = projections.log().base().expect("a compaction snapshot");
-        let open_then = crate::projection::compaction::open_executions(&base).expect("readable");
-        assert!(base.bytes() < (open_then.len() * expiring.1.size() * 3 / 2) as u64, "it has them once");
+        let snapshot = projections.log().compaction_snapshot().expect("a compaction snapshot");
+        let open_then = crate::projection::compaction::open_executions(&snapshot).expect("readable");
+        assert!(snapshot.bytes() < (open_then.len() * expiring.1.size() * 3 / 2) as u64, "it has them once");
         for row in open_then {
             assert!(kept.contains(&(
                 row.id,
@@ -161,7 +161,7 @@ fn check_repair(is_first_file_lost: bool) {
         }
 
         let history = super::pruning::Peer(crate::event_log::EventLog::open(peers.files()).expect("opens"));
-        projections.repair(DamagedPart::Base, Some(&history)).await.expect("repaired");
+        projections.repair(DamagedPart::CompactionSnapshot, Some(&history)).await.expect("repaired");
         assert!(projections.log().begin(ACME).sequence > 0);
         projections.stop().await.expect("written");
 

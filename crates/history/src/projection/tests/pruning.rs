@@ -95,11 +95,11 @@ fn a_pruned_log_replays_to_the_same_state() {
     assert_eq!(log.record(ACME, begin), Ok(None));
     let page = log.after(ACME, 0, 3, None, None).expect("readable");
     assert_eq!(page.records[0].header.sequence, begin + 1);
-    let base = log.base().expect("there is one");
-    let until = Until::LogIndex(base.header().log_index - 1);
+    let compaction_snapshot = log.compaction_snapshot().expect("there is one");
+    let until = Until::LogIndex(compaction_snapshot.header().log_index - 1);
     let message = replay(&log, Some(until)).expect_err("it is gone").to_string();
     assert!(message.contains("it was pruned"), "{message}");
-    assert!(replay(&log, Some(Until::LogIndex(base.header().log_index))).is_ok());
+    assert!(replay(&log, Some(Until::LogIndex(compaction_snapshot.header().log_index))).is_ok());
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_crash_during_pruning_leaves_a_complete_log() {
             let head = log.head(tenant);
             assert_eq!(log.verify(tenant, None), Ok(head), "after {cut} steps");
         }
-        begun += u32::from(log.base().is_some());
+        begun += u32::from(log.compaction_snapshot().is_some());
         let replayed = replay(&log, None).expect("intact");
         assert!(replayed.log_index > 0 && replayed.replica.tasks().len() == 2);
     }
@@ -155,8 +155,8 @@ impl History for Peer {
         Box::pin(std::future::ready(Ok(self.0.blocks_after(tenant, after, 100_000).expect("intact"))))
     }
 
-    fn fetch_base(&self, piece: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>> {
-        let piece = self.0.base().expect("there is one").piece(piece);
+    fn fetch_snapshot(&self, piece: u64) -> BoxFuture<'static, io::Result<Option<Bytes>>> {
+        let piece = self.0.compaction_snapshot().expect("there is one").piece(piece);
         Box::pin(std::future::ready(piece.map(|piece| piece.map(Bytes::from))))
     }
 }

@@ -75,7 +75,7 @@ impl Expired {
         self.projections.stop().await.expect("written");
         let reopened = EventLog::open(files).expect("opens");
         assert_eq!(reopened.begin(ACME).sequence, 0);
-        assert!(reopened.base().is_none(), "a backup would begin after it");
+        assert!(reopened.compaction_snapshot().is_none(), "a backup would begin after it");
         assert_eq!(reopened.verify(ACME, None), Ok(self.world.head(ACME)));
     }
 }

@@ -17,7 +17,10 @@ async fn scans_of_rollups(world: &World, projections: &Projections, storage: &Fa
     let now = Timestamp(world.now);
     let before = storage.scans();
     let mut summed = RollupCollector::by_task(None);
-    projections.collect(ACME, (now.floor(QUARTER), now.plus(Span(1))), &mut summed).await.expect("memory");
+    projections
+        .collect(ACME, (now.floor(QUARTER_HOUR), now.plus(Span(1))), &mut summed)
+        .await
+        .expect("memory");
     assert_eq!((summed.total, summed.tasks), (counted.total, counted.tasks));
     storage.scans() - before
 }
@@ -26,7 +29,7 @@ async fn scans_of_rollups(world: &World, projections: &Projections, storage: &Fa
 fn reading_a_changing_quarter_costs_the_same_as_it_grows_and_after_a_restart() {
     local(async {
         let mut world = World::default();
-        world.now = Timestamp(world.now).floor(QUARTER).plus(QUARTER).0;
+        world.now = Timestamp(world.now).floor(QUARTER_HOUR).plus(QUARTER_HOUR).0;
         let storage = Arc::new(FakeStorage::default());
         let mut scans = Vec::new();
         for is_first in [true, false] {
@@ -54,7 +57,7 @@ fn reading_a_changing_quarter_costs_the_same_as_it_grows_and_after_a_restart() {
 fn an_attempt_that_did_not_start_leaves_no_maximum_behind() {
     local(async {
         let mut world = World::default();
-        world.now = Timestamp(world.now).floor(QUARTER).plus(QUARTER).0;
+        world.now = Timestamp(world.now).floor(QUARTER_HOUR).plus(QUARTER_HOUR).0;
         let storage = Arc::new(FakeStorage::default());
         let projections =
             Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens");

@@ -61,8 +61,12 @@ fn steps_are_listed_only_with_their_run() {
                 world.complete_all();
             }
         }
-        let quarters = projections.quarters(ACME, Timestamp(0), Timestamp(world.now + 1)).expect("memory");
-        assert_eq!(quarters.iter().map(|(_, counts)| counts.of_status(Status::Succeeded)).sum::<u64>(), 1);
+        let quarter_hours =
+            projections.quarter_hours(ACME, Timestamp(0), Timestamp(world.now + 1)).expect("memory");
+        assert_eq!(
+            quarter_hours.iter().map(|(_, counts)| counts.of_status(Status::Succeeded)).sum::<u64>(),
+            1
+        );
     });
 }
 

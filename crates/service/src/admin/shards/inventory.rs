@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::{LinkStatus, MovePhase, MoveReport, MoveView, ShardService};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
-use crate::context::read_models::QUARTER;
+use crate::context::read_models::QUARTER_HOUR;
 use crate::context::shard_messages::{LinkError, LinkRequest};
 
 /// How long the list waits for another shard.
@@ -145,7 +145,7 @@ impl<'a> ShardService<'a> {
 
     fn fires_per_hour(self, tenant: TenantId) -> Option<u64> {
         let now = self.unix_millis();
-        let elapsed = QUARTER.0 + now % QUARTER.0;
+        let elapsed = QUARTER_HOUR.0 + now % QUARTER_HOUR.0;
         let [from, to] = [now.saturating_sub(elapsed), now].map(|at| Timestamp(0).plus(Span(at)));
         let quarter_hours = self.deps.read_models.quarter_hour_aggregates(tenant, (from, to)).ok()?;
         let fires: u64 =

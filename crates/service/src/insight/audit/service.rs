@@ -101,7 +101,8 @@ impl<'a> AuditService<'a> {
         if chains.is_empty() && tenant.is_some() {
             return Err(ServiceError::NoSuchTenant);
         }
-        let let_go_through = self.deps.read_models.hold().base().map_or(0, |base| base.header().log_index);
+        let let_go_through =
+            self.deps.read_models.hold().compaction_snapshot().map_or(0, |base| base.header().log_index);
         Ok(HashChainHeads {
             log_index,
             whole,
@@ -205,7 +206,7 @@ impl<'a> AuditService<'a> {
         caller.may(Permission::AuditAllTenants)?;
         self.await_history(caller.consistency).await?;
         let hold = self.deps.read_models.hold();
-        let piece = hold.base().map_or(Ok(None), |base| base.piece(piece));
+        let piece = hold.compaction_snapshot().map_or(Ok(None), |base| base.piece(piece));
         Ok(piece.map_err(|error| unreadable(&error))?)
     }
 

@@ -25,7 +25,7 @@ use self::compliance::Compliance;
 use self::statistics::{ExecutionAggregates, Statistics, StatisticsQuery};
 use self::step_retries::StepRetriesByTask;
 use self::verdicts::{PeriodVerdicts, beside};
-use crate::context::read_models::{QUARTER, UNDIGESTED_EVENTS_MAX};
+use crate::context::read_models::{QUARTER_HOUR, UNDIGESTED_EVENTS_MAX};
 use crate::{Caller, LargeRead, Service, ServiceError};
 
 crate::context::feature::feature_service! {
@@ -79,7 +79,7 @@ impl ReportQuery {
     /// The default end: that of the current quarter hour, because whole quarter hours are pre-aggregated.
     #[must_use]
     pub fn until(now: Timestamp) -> Timestamp {
-        now.floor(QUARTER).plus(QUARTER)
+        now.floor(QUARTER_HOUR).plus(QUARTER_HOUR)
     }
 
     fn step(&self) -> Span {
@@ -122,7 +122,7 @@ impl Report {
         let (from, to) = now.range;
         let earlier = from.minus(query.period);
         // Without tasks the quarters suffice, but they are exact only for whole quarters.
-        let tasks = (from.floor(QUARTER) == from && earlier.floor(QUARTER) == earlier).then_some(0);
+        let tasks = (from.floor(QUARTER_HOUR) == from && earlier.floor(QUARTER_HOUR) == earlier).then_some(0);
         let before = count(earlier, from, None, tasks).await?.total;
 
         let reports = service.report_service();

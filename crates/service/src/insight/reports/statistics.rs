@@ -19,7 +19,7 @@ use crate::context::error::ServiceError;
 use crate::context::offloading::LargeRead;
 pub use crate::context::read_models::{ExecutionAggregates, Percentiles};
 use crate::context::read_models::{
-    ExecutionMetrics, ExecutionQuery, LIVE_ROLLUP_TASKS_MAX, QUARTER, RollupCollector, TimeWindow,
+    ExecutionMetrics, ExecutionQuery, LIVE_ROLLUP_TASKS_MAX, QUARTER_HOUR, RollupCollector, TimeWindow,
 };
 use crate::tasks::listing::TaskFilter;
 
@@ -116,9 +116,9 @@ impl<'q> Tally<'q> {
 impl StatisticsQuery {
     /// Widens the query to whole quarters of an hour; `None` if its step is not a multiple of that.
     pub(super) fn by_quarters(&self) -> Option<Self> {
-        let is_whole = |span: Span| span.0.is_multiple_of(QUARTER.0);
-        let from = self.from.floor(QUARTER);
-        let to = self.to.plus(Span(QUARTER.0 - 1)).floor(QUARTER);
+        let is_whole = |span: Span| span.0.is_multiple_of(QUARTER_HOUR.0);
+        let from = self.from.floor(QUARTER_HOUR);
+        let to = self.to.plus(Span(QUARTER_HOUR.0 - 1)).floor(QUARTER_HOUR);
         self.step.is_none_or(is_whole).then(|| Self { from, to, ..self.clone() })
     }
 }
@@ -183,7 +183,7 @@ impl<'a> ReportService<'a> {
             return self.sum_rollups(caller, tenant, query, None).await.map(Some);
         }
 
-        let is_within = |at: Timestamp| at >= query.from && at.plus(QUARTER) <= query.to;
+        let is_within = |at: Timestamp| at >= query.from && at.plus(QUARTER_HOUR) <= query.to;
         let certain =
             quarter_hours.iter().filter(|(at, _)| is_within(*at)).map(|(_, aggregates)| aggregates.count());
         if certain.sum::<u64>() > EXECUTIONS_MAX as u64 {

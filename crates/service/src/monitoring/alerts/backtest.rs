@@ -19,7 +19,7 @@ use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::offloading::LargeRead;
 use crate::context::read_models::{
-    ExecutionQuery, ExecutionRow, QUARTER, ROLLUP_TASKS_MAX, Rollup, RollupCollector, TimeWindow,
+    ExecutionQuery, ExecutionRow, QUARTER_HOUR, ROLLUP_TASKS_MAX, Rollup, RollupCollector, TimeWindow,
 };
 use crate::insight::reports::statistics::EXECUTIONS_MAX;
 
@@ -78,7 +78,7 @@ impl<'a> AlertService<'a> {
         let recorded = quarter_hours
             .first()
             .zip(quarter_hours.last())
-            .map(|(first, last)| (first.0, last.0.plus(QUARTER)));
+            .map(|(first, last)| (first.0, last.0.plus(QUARTER_HOUR)));
         drop(quarter_hours);
         if let Some((first, last)) = recorded.filter(|_| count > EXECUTIONS_MAX as u64) {
             let tested = (from, to.min(last.plus(rule.over).plus(HOUR)));
@@ -113,7 +113,7 @@ impl<'a> AlertService<'a> {
     ) -> Result<Vec<BacktestFinding>, ServiceError> {
         let scope = self.scope(caller, rule);
         // A scope reads every task's part of each rollup, so it uses fewer rollups where the window allows.
-        let step = if scope.is_some() && rule.over.0.is_multiple_of(HOUR.0) { HOUR } else { QUARTER };
+        let step = if scope.is_some() && rule.over.0.is_multiple_of(HOUR.0) { HOUR } else { QUARTER_HOUR };
         let steps = rule.over.0.div_ceil(step.0);
         let rule = &MetricRule { over: Span(steps * step.0), ..rule.clone() };
         let mut collector = RollupCollector::totals(scope);

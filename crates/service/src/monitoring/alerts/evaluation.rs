@@ -19,7 +19,9 @@ use super::thresholds::Reading;
 use super::{AlertMetric, AlertRule, AlertService, BASELINE_EXECUTIONS, MetricRule};
 use crate::context::caller::{Caller, Consistency};
 use crate::context::error::ServiceError;
-use crate::context::read_models::{ExecutionQuery, ExecutionRow, QUARTER, RollupCollector, TaskPredicate};
+use crate::context::read_models::{
+    ExecutionQuery, ExecutionRow, QUARTER_HOUR, RollupCollector, TaskPredicate,
+};
 use crate::insight::reports::large_ranges::existing_tasks;
 
 /// The actor of the events that evaluations cause.
@@ -161,7 +163,7 @@ impl<'a> AlertService<'a> {
                 continue;
             }
             // Parts of quarters are read execution by execution, which only the current window is worth.
-            let widened = (from.floor(QUARTER), to.plus(Span(QUARTER.0 - 1)).floor(QUARTER));
+            let widened = (from.floor(QUARTER_HOUR), to.plus(Span(QUARTER_HOUR.0 - 1)).floor(QUARTER_HOUR));
             models
                 .collect(tenant, if windows.is_empty() { (from, to) } else { widened }, &mut collector)
                 .await?;

@@ -29,7 +29,7 @@ use escapement_history::persistence::Failure;
 use parking_lot::Mutex;
 
 pub(super) use self::from_state::calendars_unchanged_since;
-use self::timers::{BasesWithoutTimers, TIMERS_MAX};
+use self::timers::{SnapshotsWithoutTimers, TIMERS_MAX};
 use super::ScheduleService;
 use crate::context::caller::{Caller, may_audit};
 use crate::context::error::ServiceError;
@@ -115,7 +115,7 @@ type ReconciliationKey = (String, Range, Option<TaskId>);
 #[derive(Default)]
 pub(crate) struct ReconciliationCache {
     listings: Mutex<VecDeque<(ReconciliationKey, Arc<FireListing>)>>,
-    bases_without_timers: BasesWithoutTimers,
+    snapshots_without_timers: SnapshotsWithoutTimers,
 }
 
 impl ReconciliationCache {
@@ -305,7 +305,7 @@ impl<'a> ScheduleService<'a> {
             let page = page.map_err(|error| Failure::Files(std::io::Error::other(error.to_string())));
             page.map(|mut page| page.records.pop()).transpose()
         });
-        Seed::base_state(hold.base())
+        Seed::snapshot_state(hold.compaction_snapshot())
             .and_then(|base| Seed::find(base.as_ref(), tenant, pruned_through, records))
             .map_err(|failure| ServiceError::internal(failure.to_string()))
     }

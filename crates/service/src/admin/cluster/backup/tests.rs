@@ -10,7 +10,7 @@ use escapement_base::identifier::TenantId;
 use escapement_domain::messages::command::Programs;
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_formats::json;
-use escapement_history::event_log::{BaseChain, BaseHeader, EventLog, NewBase};
+use escapement_history::event_log::{EventLog, NewSnapshot, SnapshotChain, SnapshotHeader};
 use escapement_security::testing::{Counting, vault};
 use escapement_security::{DataKeys, Role, Vault};
 
@@ -193,10 +193,10 @@ async fn an_unreadable_compaction_snapshot_fails_the_verification_and_an_encrypt
     let directory = tempfile::tempdir().expect("a directory");
     let files = std::sync::Arc::new(escapement_store::DiskFiles::below(directory.path()));
     let head = node.machine.read(|state| state.tenants()[0].head);
-    let mut header = BaseHeader::default();
-    header.chains.push(BaseChain { tenant: CLUSTER_TENANT.into(), begin: head, head });
+    let mut header = SnapshotHeader::default();
+    header.chains.push(SnapshotChain { tenant: CLUSTER_TENANT.into(), begin: head, head });
     let header = escapement_base::codec::encode(&header);
-    let mut base = NewBase::begin(files.clone());
+    let mut base = NewSnapshot::begin(files.clone());
     base.put(&[&(header.len() as u64).to_be_bytes()[..], &header, b"no state"].concat()).expect("written");
     base.publish().expect("its header is valid");
     let log = EventLog::open(files).expect("opens");

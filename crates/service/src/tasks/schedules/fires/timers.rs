@@ -18,7 +18,7 @@ pub(super) const TIMERS_MAX: usize = 2_000_000;
 
 /// For each tenant, its last sequence in a compaction snapshot in which it has no task with timers. A
 /// snapshot holds the whole state, so such a tenant should not decode it for every query.
-pub(super) type BasesWithoutTimers = Mutex<BTreeMap<TenantId, u64>>;
+pub(super) type SnapshotsWithoutTimers = Mutex<BTreeMap<TenantId, u64>>;
 
 impl ScheduleService<'_> {
     /// Reconciles the timers of a tenant or one task that are due in a range.
@@ -61,7 +61,7 @@ impl ScheduleService<'_> {
         if pruned_through == 0 {
             return Ok(0);
         }
-        let known = &self.reconciliations.bases_without_timers;
+        let known = &self.reconciliations.snapshots_without_timers;
         if let Some(&sequence) = known.lock().get(&tenant)
             && sequence >= pruned_through
         {
