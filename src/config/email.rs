@@ -63,7 +63,7 @@ impl EmailConfig {
             })
         });
         // The URL and the sender were validated when the configuration was read.
-        Ok(MailServer::trusting(&self.server, password.transpose()?, &self.from, authorities).ok())
+        Ok(MailServer::new(&self.server, password.transpose()?, &self.from, authorities).ok())
     }
 }
 
@@ -99,7 +99,7 @@ pub(super) fn read(
     }
     let url = "the URL of a mail server, such as smtps://user@mail.example or smtp://mail.example:25, optionally with \
                ?tls=required, opportunistic, unverified or off";
-    let works = |server: &str, from: &str| MailServer::new(server, None, from).is_ok();
+    let works = |server: &str, from: &str| MailServer::new(server, None, from, Vec::new()).is_ok();
     let server = reader.required("server", url, |entry| {
         entry.text().filter(|text| works(text, "a@example.com")).map(str::to_owned)
     });

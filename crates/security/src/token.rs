@@ -315,19 +315,7 @@ impl Keys {
     /// # Errors
     /// [`TokenError`]. Every variant maps to 401.
     pub fn verify(&self, token: &str, now: Timestamp) -> Result<Principal, TokenError> {
-        self.verify_named(token, now).map(|(principal, _)| principal)
-    }
-
-    /// As [`Keys::verify`], with the token's `jti`, by which it may have been revoked.
-    ///
-    /// # Errors
-    /// As [`Keys::verify`].
-    pub fn verify_named(
-        &self,
-        token: &str,
-        now: Timestamp,
-    ) -> Result<(Principal, Option<String>), TokenError> {
-        self.verify_token(token, now).map(|verified| (verified.principal, verified.id))
+        self.verify_token(token, now).map(|verified| verified.principal)
     }
 
     /// As [`Keys::verify`], with everything that the token says.

@@ -54,7 +54,7 @@ pub(super) async fn apply_change(
                 .map(drop)
         }
         AdmissionChange::PutGate(gate, capacity) => {
-            service.limit_service().put_gate(caller, gate, capacity).await.map(drop)
+            service.limit_service().put_limit(caller, gate, capacity, None).await.map(drop)
         }
         AdmissionChange::PutRate(gate, capacity, rate) => {
             service.limit_service().put_limit(caller, gate, capacity, Some(rate)).await.map(drop)

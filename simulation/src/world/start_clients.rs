@@ -351,7 +351,7 @@ pub(super) async fn serve(
         }
         StartCall::Bulk(action) => {
             let filter = ExecutionFilter { task: Some(task), ..ExecutionFilter::default() };
-            service.execution_service().start_bulk(caller, action, &filter).await?;
+            service.execution_service().start_bulk(caller, action, &filter, None).await?;
         }
         StartCall::Hold => drop(tasks.hold_task(caller, task, PauseTerms::NONE).await?),
         StartCall::ResumeWithLatest => drop(tasks.resume_with_latest(caller, task).await?),

@@ -206,7 +206,7 @@ impl Admission {
     /// The tenant of a correctly signed token, which may have been revoked.
     pub(crate) async fn tenant_in(&self, token: &str) -> Option<String> {
         self.keys.await_key_of(token).await;
-        Some(self.keys.verify_named(token, self.service.now()).ok()?.0.tenant)
+        Some(self.keys.verify(token, self.service.now()).ok()?.tenant)
     }
 
     /// As [`Admission::verify`], also for a credential whose tenant is on another shard. Counts against no limit.
@@ -247,7 +247,7 @@ impl Admission {
                 Box::pin(shards.check_key_at_home(&key, &self.roles())).await?.map(|holder| (holder, false))
             }
             (None, Ok((holder, _))) => {
-                let id = self.keys.verify_named(token, now).ok().and_then(|(_, id)| id);
+                let id = self.keys.verify_token(token, now).ok().and_then(|verified| verified.id);
                 let checked = Box::pin(shards.check_token_at_home(&holder, id)).await;
                 checked.map(|()| (holder, false))
             }

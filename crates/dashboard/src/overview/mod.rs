@@ -170,7 +170,8 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
 
     let quiet_period = page.chart.as_ref().filter(|it| it.columns.is_empty()).map(|it| it.range.period);
     if quiet_period.is_some() && list.items.is_empty() {
-        let first = service.task_service().tasks(&visitor.caller, &TaskFilter::default(), None, 1).await?;
+        let first =
+            service.task_service().tasks(&visitor.caller, &TaskFilter::default(), None, None, 1).await?;
         page.is_new = first.items.is_empty();
     }
     page.headline = if service.shard_service().is_paused(visitor.caller.tenant()) {
@@ -215,7 +216,8 @@ fn recent_section(visitor: &Visitor, title: &'static str, entries: &[(TaskId, En
 /// The tasks whose days are shown: those with a problem, then those that failed or were late, then paused ones.
 async fn notable_tasks(visitor: &Visitor, list: &Problems) -> Result<Vec<TaskId>, PageError> {
     let filter = TaskFilter { state: Some(TaskState::Paused), ..TaskFilter::default() };
-    let paused = visitor.call.service.task_service().tasks(&visitor.caller, &filter, None, ROWS).await?.items;
+    let paused =
+        visitor.call.service.task_service().tasks(&visitor.caller, &filter, None, None, ROWS).await?.items;
 
     // Only tasks with occurrences have days, so those with an open one come first.
     let (dated, others): (Vec<_>, Vec<_>) = list.items.iter().partition(|it| !it.occurrences.is_empty());

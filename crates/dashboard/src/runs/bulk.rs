@@ -172,7 +172,7 @@ pub(crate) async fn start(visitor: Visitor) -> Page {
         .call
         .service
         .execution_service()
-        .start_counted_bulk(&visitor.caller, action, &filter, counted_at)
+        .start_bulk(&visitor.caller, action, &filter, counted_at)
         .await?;
     Ok(see_other(&format!("/bulk-operations/{}", operation.id)))
 }

@@ -99,7 +99,7 @@ pub(crate) async fn csv(visitor: Visitor) -> Page {
                 cells(task, service.schedule_service().describe_schedule(&caller, &task.definition))
             };
             loop {
-                let mut page = tasks.tasks(&caller, &query.filter(), after, CSV_PAGE).await?;
+                let mut page = tasks.tasks(&caller, &query.filter(), None, after, CSV_PAGE).await?;
                 page.items.retain(|task| query.admits(task.state, tasks.condition(&caller, task.id)));
                 // An empty chunk would end the response.
                 if !page.items.is_empty() || page.next.is_none() {
@@ -155,7 +155,7 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
     let uses_cursor =
         query.order == TaskOrder::Created && query.show.is_none() && (survey.is_partial || after.is_some());
     let (views, paging) = if uses_cursor {
-        let page = tasks.tasks(caller, &query.filter(), after, ROWS).await?;
+        let page = tasks.tasks(caller, &query.filter(), None, after, ROWS).await?;
         let next = page.next.map(|next| query.suffix(Some(format!("after={next}"))));
         (page.items, Paging { next, ..Paging::default() })
     } else {

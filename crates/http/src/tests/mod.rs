@@ -191,7 +191,7 @@ impl Api {
     }
 
     pub(crate) async fn revoke_token(&self, token: &str) {
-        let (_, id) = self.keys.verify_named(token, self.node.service.now()).expect("a valid token");
+        let id = self.keys.verify_token(token, self.node.service.now()).expect("a valid token").id;
         self.post("/api/revoked-tokens", &json!({ "jti": id })).await.expect(204);
     }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use escapement_actors::intent::{TaskChangeRequest, TaskChangeRequests};
+use escapement_actors::intent::TaskChangeRequest;
 use escapement_base::braces;
 use escapement_base::identifier::TaskId;
 use escapement_base::json::Json;
@@ -361,16 +361,8 @@ impl<'a> TaskService<'a> {
     }
 
     /// As [`TaskService::breakage`], for changes that are made together. Each warning begins with its task's name.
-    pub(crate) async fn breakage_of_changes(
-        self,
-        caller: &Caller,
-        changes: &TaskChangeRequests,
-    ) -> Vec<String> {
-        self.breakage_and_losses(caller, &changes.items).await.0
-    }
-
-    /// As [`TaskService::breakage_of_changes`], and also what the changes drop, at the pointer of each change.
-    pub(super) async fn breakage_and_losses(
+    /// Also returns what the changes drop, at the pointer of each change.
+    pub(crate) async fn breakage_and_losses(
         self,
         caller: &Caller,
         items: &[(Arc<str>, TaskChangeRequest)],

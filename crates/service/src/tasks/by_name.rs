@@ -62,7 +62,7 @@ impl<'a> TaskService<'a> {
     #[boxed('a)]
     pub async fn task_named(self, caller: &Caller, name: &str) -> Result<TaskId, ServiceError> {
         let filter = TaskFilter { name: Some(name.to_owned()), ..TaskFilter::default() };
-        let found = self.tasks(caller, &filter, None, CANDIDATES_MAX).await?.items;
+        let found = self.tasks(caller, &filter, None, None, CANDIDATES_MAX).await?.items;
         match &found[..] {
             [] => Err(ServiceError::NoTaskNamed { name: name.into() }),
             [only] => Ok(only.id),

@@ -136,27 +136,12 @@ fn contains_ignoring_case(text: &str, part: &str) -> bool {
 }
 
 impl<'a> TaskService<'a> {
-    /// Lists the tasks whose ids follow `after`.
+    /// Lists the tasks whose ids follow `after`. With a host, it lists only the tasks that select it.
     ///
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn tasks(
-        self,
-        caller: &Caller,
-        filter: &TaskFilter,
-        after: Option<TaskId>,
-        limit: usize,
-    ) -> Result<TaskPage, ServiceError> {
-        self.tasks_on_host(caller, filter, None, after, limit).await
-    }
-
-    /// As [`Self::tasks`]. With a host, it lists only the tasks that select it.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn tasks_on_host(
         self,
         caller: &Caller,
         filter: &TaskFilter,
@@ -166,7 +151,7 @@ impl<'a> TaskService<'a> {
     ) -> Result<TaskPage, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let mut found = self.matching_on_host(caller, filter, host, after, limit.saturating_add(1)).await;
+        let mut found = self.matching_tasks(caller, filter, host, after, limit.saturating_add(1)).await;
         // The extra task shows that there is another page.
         let next = if found.len() > limit { found.get(limit.saturating_sub(1)) } else { None };
         let next = next.map(|(task, _)| task.id);
@@ -180,16 +165,6 @@ impl<'a> TaskService<'a> {
 
     /// Returns the first `wanted` matching tasks after `after` from local state, each with its calendars.
     pub(crate) async fn matching_tasks(
-        self,
-        caller: &Caller,
-        filter: &TaskFilter,
-        after: Option<TaskId>,
-        wanted: usize,
-    ) -> Vec<(Task, Vec<Arc<Calendar>>)> {
-        self.matching_on_host(caller, filter, None, after, wanted).await
-    }
-
-    pub(crate) async fn matching_on_host(
         self,
         caller: &Caller,
         filter: &TaskFilter,

@@ -260,7 +260,7 @@ impl WorkerService<'_> {
         }
         let Some(node) = report.completion.filter(|_| !lacks_output) else { return Ok(None) };
         let bytes_max = self.result_bytes_max(execution).await?;
-        let completion = input::completion_within(node, bytes_max).map_err(invalid("completion"))?;
+        let completion = input::completion(node, bytes_max).map_err(invalid("completion"))?;
         let Some(error) = input::hand_back_error(node, &completion.outcome) else {
             return Ok(Some(completion));
         };

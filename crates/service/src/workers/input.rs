@@ -6,7 +6,7 @@ use std::sync::Arc;
 use escapement_base::codec::Since;
 use escapement_base::limits::{
     ERROR_BYTES_MAX, FAILED_ITEMS_BYTES_MAX, LEASE_MAX, LEASE_MIN, LEASES_PER_COMMAND_MAX,
-    PROGRESS_BYTES_MAX, RESULT_BYTES_MAX, RETRY_AFTER_MAX,
+    PROGRESS_BYTES_MAX, RETRY_AFTER_MAX,
 };
 use escapement_base::timestamp::Span;
 use escapement_domain::executions::failure::{Failure, FailureClass};
@@ -217,22 +217,11 @@ pub fn progress(node: Node<'_>) -> Result<(u64, leasing::ProgressReport), Vec<Va
     ))
 }
 
-/// Parses a completion.
+/// Parses a completion whose result may have up to `result_bytes_max` bytes.
 ///
 /// # Errors
 /// All validation errors, at least one.
-pub fn completion(node: Node<'_>) -> Result<Completion, Vec<ValidationError>> {
-    completion_within(node, RESULT_BYTES_MAX)
-}
-
-/// As [`completion`], with the result limit of one execution.
-///
-/// # Errors
-/// All validation errors, at least one.
-pub fn completion_within(
-    node: Node<'_>,
-    result_bytes_max: usize,
-) -> Result<Completion, Vec<ValidationError>> {
+pub fn completion(node: Node<'_>, result_bytes_max: usize) -> Result<Completion, Vec<ValidationError>> {
     let body = read::document(node, |field, errors| CompletionReport::read(field, result_bytes_max, errors))?;
     let in_clear = |json: Box<RawValue>| Sealed::in_clear(json.get().as_bytes().to_vec());
     let result = body.result.map(in_clear);
@@ -327,7 +316,8 @@ mod tests {
     fn read(fields: &str) -> Result<AttemptOutcome, Vec<String>> {
         let text = format!(r#"{{"lease_token": "7", {fields}}}"#);
         let node = json::parse(text.as_bytes()).expect("JSON");
-        let completion = completion(node).map(|completion| completion.outcome);
+        let completion =
+            completion(node, escapement_base::limits::RESULT_BYTES_MAX).map(|completion| completion.outcome);
         completion.map_err(|errors| errors.into_iter().map(|error| error.pointer).collect())
     }
 

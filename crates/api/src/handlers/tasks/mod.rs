@@ -151,8 +151,7 @@ pub(crate) async fn list(call: Call) -> HandlerResult {
     let listing = Listing::new("tasks", caller.tenant()).filtered(&filters);
     let after = parameters.cursor(|text| listing.position(text).map(u128::from_be_bytes).map(TaskId));
     parameters.finish()?;
-    let page =
-        call.service.task_service().tasks_on_host(&caller, &filter, host.as_deref(), after, limit).await?;
+    let page = call.service.task_service().tasks(&caller, &filter, host.as_deref(), after, limit).await?;
     Ok(HttpResponse::Ok().json(List {
         items: with_verdicts(&call, &caller, page.items),
         next_cursor: page.next.map(|next| listing.cursor(&next.0.to_be_bytes())),

@@ -110,7 +110,7 @@ async fn complete_from(report: &Report, form: &mut StreamedForm) -> HandlerResul
     let id = call.execution()?;
     let node = json::parse(&text)?;
     let input::Completion { token, outcome } =
-        input::completion_within(node, workers.result_bytes_max(id).await?).map_err(Problem::invalid)?;
+        input::completion(node, workers.result_bytes_max(id).await?).map_err(Problem::invalid)?;
     if matches!(outcome, AttemptOutcome::HandedBack | AttemptOutcome::NotStarted) {
         return Err(invalid("/outcome", "only the outcomes `succeeded` and `failed` can have files"));
     }

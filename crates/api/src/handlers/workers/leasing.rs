@@ -202,7 +202,7 @@ pub(crate) async fn complete(report: Report, body: Content) -> HandlerResult {
         None => {
             let caller = call.writer(Some(node))?;
             let input::Completion { token, outcome } =
-                input::completion_within(node, result_bytes_max).map_err(Problem::invalid)?;
+                input::completion(node, result_bytes_max).map_err(Problem::invalid)?;
             let workers = call.service.worker_service();
             let row = match input::hand_back_error(node, &outcome) {
                 Some(error) => workers.hand_back(&caller, id, token, error).await?,
@@ -211,7 +211,7 @@ pub(crate) async fn complete(report: Report, body: Content) -> HandlerResult {
             (row, caller)
         }
         Some(token) => {
-            let outcome = input::completion_within(node, result_bytes_max).map_err(Problem::invalid)?.outcome;
+            let outcome = input::completion(node, result_bytes_max).map_err(Problem::invalid)?.outcome;
             if matches!(outcome, AttemptOutcome::HandedBack | AttemptOutcome::NotStarted) {
                 let detail = "a target reports `succeeded` or `failed`".into();
                 return Err(Problem::invalid(vec![ValidationError { pointer: "/outcome".into(), detail }]));

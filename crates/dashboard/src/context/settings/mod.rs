@@ -286,7 +286,7 @@ async fn dependent_tasks<S: Setting>(visitor: &Visitor, name: &str) -> Option<(S
         .call
         .service
         .task_service()
-        .tasks(&visitor.caller, &TaskFilter::default(), None, TASKS_SEARCHED_MAX)
+        .tasks(&visitor.caller, &TaskFilter::default(), None, None, TASKS_SEARCHED_MAX)
         .await
         .ok()?;
     let users: Vec<_> = found.items.iter().filter(|task| is_used_by(&task.definition, name)).collect();

@@ -188,8 +188,12 @@ async fn find_tasks(visitor: &Visitor, text: &str) -> Result<Vec<TaskId>, PageEr
     }
     let exact = TaskFilter { name: Some(text.into()), ..TaskFilter::default() };
     for filter in [exact, TaskFilter { search: Some(text.into()), ..TaskFilter::default() }] {
-        let found =
-            visitor.call.service.task_service().tasks(&visitor.caller, &filter, None, CANDIDATES).await?;
+        let found = visitor
+            .call
+            .service
+            .task_service()
+            .tasks(&visitor.caller, &filter, None, None, CANDIDATES)
+            .await?;
         if !found.items.is_empty() {
             return Ok(found.items.iter().map(|task| task.id).collect());
         }

@@ -275,7 +275,7 @@ impl<'a> Editor<'a> {
             .call
             .service
             .task_service()
-            .tasks(&self.visitor.caller, &filter, None, 1)
+            .tasks(&self.visitor.caller, &filter, None, None, 1)
             .await
             .ok()?;
         (!found.items.is_empty()).then(|| format!("Another task is named `{name}`. Choose another name."))

@@ -83,7 +83,7 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     let all = TaskFilter::default();
     let found = service
         .task_service()
-        .tasks_on_host(&visitor.caller, &all, Some(&view.name), None, TASKS_READ_MAX)
+        .tasks(&visitor.caller, &all, Some(&view.name), None, TASKS_READ_MAX)
         .await?
         .items;
     let mut order: Vec<_> = found

@@ -49,7 +49,7 @@ impl<'a> ChangeService<'a> {
         let (tasks, settings): (Vec<_>, Vec<_>) =
             reversals.iter().partition(|it| matches!(it.part.subject, Subject::Task(_)));
         let changes = self.task_changes(caller, tenant, &tasks).await?;
-        let warnings = self.task_service().breakage_of_changes(caller, &changes).await;
+        let (warnings, _) = self.task_service().breakage_and_losses(caller, &changes.items).await;
         let written: Vec<_> =
             settings.iter().filter_map(|it| Some((&it.part.subject, it.part.before.as_ref()?))).collect();
         for (subject, saved) in written.iter().filter(|_| !is_dry) {

@@ -275,7 +275,7 @@ impl<'a> ReportService<'a> {
         if query.label.is_none() {
             return Ok(None);
         }
-        let found = self.task_service().matching_tasks(caller, &filter, None, LABELLED_MAX + 1).await;
+        let found = self.task_service().matching_tasks(caller, &filter, None, None, LABELLED_MAX + 1).await;
         let tasks: BTreeSet<TaskId> = found.into_iter().map(|(task, _)| task.id).collect();
         Ok(Some(tasks).filter(|tasks| tasks.len() <= LABELLED_MAX))
     }
@@ -351,7 +351,8 @@ impl<'a> ReportService<'a> {
         let mut chosen: BTreeSet<TaskId> = failures.into_iter().take(limit).map(|(task, _)| task).collect();
         if chosen.len() < limit {
             let filter = TaskFilter { ran_since: Some(query.from), ..TaskFilter::default() };
-            let others = self.task_service().matching_tasks(caller, &filter, None, limit).await.into_iter();
+            let others =
+                self.task_service().matching_tasks(caller, &filter, None, None, limit).await.into_iter();
             let missing = limit - chosen.len();
             let others: Vec<TaskId> =
                 others.map(|(task, _)| task.id).filter(|task| !chosen.contains(task)).take(missing).collect();

@@ -54,16 +54,11 @@ impl std::fmt::Debug for MailServer {
 
 impl MailServer {
     /// Creates a client from the server's URL and the sender address. `password` belongs to the user in the
-    /// URL.
+    /// URL. It trusts `authorities` in addition to the system's.
     ///
     /// # Errors
     /// [`MailServerError`].
-    pub fn new(url: &str, password: Option<String>, from: &str) -> Result<Self, MailServerError> {
-        Self::trusting(url, password, from, Vec::new())
-    }
-
-    /// As [`MailServer::new`], and trusts these certificate authorities in addition to the system's.
-    pub fn trusting(
+    pub fn new(
         url: &str,
         password: Option<String>,
         from: &str,
@@ -147,19 +142,20 @@ mod tests {
         for url in
             ["smtps://ann@mail.example", "smtp://127.0.0.1:2525", "smtp://mail.example:587?tls=required"]
         {
-            MailServer::new(url, None, "Escapement <escapement@example.com>").expect(url);
+            MailServer::new(url, None, "Escapement <escapement@example.com>", Vec::new()).expect(url);
         }
         for (url, from) in [
             ("mail.example", "a@example.com"),
             ("http://mail.example", "a@example.com"),
             ("smtp://h", "nobody"),
         ] {
-            assert!(MailServer::new(url, None, from).is_err(), "{url} {from}");
+            assert!(MailServer::new(url, None, from, Vec::new()).is_err(), "{url} {from}");
         }
     }
 
     fn composed(message: &Message) -> String {
-        let server = MailServer::new("smtp://mail.example", None, "a@example.com").expect("valid");
+        let server =
+            MailServer::new("smtp://mail.example", None, "a@example.com", Vec::new()).expect("valid");
         let mail = server.compose(&["b@example.com".parse().expect("valid")], message).expect("a mail");
         String::from_utf8(mail).expect("text")
     }

@@ -44,25 +44,12 @@ impl<'a> ExecutionService<'a> {
     }
 
     /// Starts to retry or cancel the executions that match a filter. Without statuses, it has all of the action's.
+    /// With `counted_at`, it leaves out the executions that have opened or failed since [`Self::count_bulk`].
     ///
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn start_bulk(
-        self,
-        caller: &Caller,
-        action: BulkAction,
-        filter: &ExecutionFilter,
-    ) -> Result<Arc<BulkOperation>, ServiceError> {
-        self.start_counted_bulk(caller, action, filter, None).await
-    }
-
-    /// Like [`Self::start_bulk`], but leaves out the executions that have opened or failed since [`Self::count_bulk`].
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn start_counted_bulk(
         self,
         caller: &Caller,
         action: BulkAction,

@@ -80,20 +80,6 @@ pub fn secret_source(machine: Arc<LocalReplica>, vault: Vault) -> SecretSource {
 }
 
 impl<'a> SecretService<'a> {
-    /// Creates a secret or replaces its value, and returns whether it is new.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn put_secret(
-        self,
-        caller: &Caller,
-        name: &str,
-        value: &str,
-    ) -> Result<(SecretView, bool), ServiceError> {
-        self.change_secret(caller, name, SecretChange { value: Some(value.to_owned()), scope: None }).await
-    }
-
     /// Sets the value of a secret, its scope, or both in one step. Returns whether the secret is new.
     ///
     /// # Errors

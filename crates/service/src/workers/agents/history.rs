@@ -43,7 +43,7 @@ impl<'a> AgentService<'a> {
 
         // The row of a waiting or skipped execution names no host, so its task must. The tasks are ordered by id.
         let all = TaskFilter::default();
-        let tasks = self.task_service().matching_on_host(caller, &all, Some(host), None, usize::MAX).await;
+        let tasks = self.task_service().matching_tasks(caller, &all, Some(host), None, usize::MAX).await;
         let was_meant_for_it = |row: &ExecutionRow| {
             let Ok(position) = tasks.binary_search_by_key(&row.task, |(task, _)| task.id) else {
                 return false;

@@ -75,20 +75,6 @@ pub struct Claimant {
 }
 
 impl<'a> LimitService<'a> {
-    /// Creates a pool or limit, or changes its capacity, and returns whether it is new.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    #[boxed('a)]
-    pub async fn put_gate(
-        self,
-        caller: &Caller,
-        gate: ConcurrencyLimit,
-        capacity: u32,
-    ) -> Result<(GateView, bool), ServiceError> {
-        self.put_limit(caller, gate, capacity, None).await
-    }
-
     /// Creates or replaces a limit with an optional rate, and returns whether it is new.
     ///
     /// # Errors

@@ -123,7 +123,7 @@ impl<'a> LimitService<'a> {
         caller.may(Permission::ManageLimits)?;
         let pool = ConcurrencyLimit::Pool(name.into());
         let Some(members) = members else {
-            return self.put_gate(caller, pool, capacity).await;
+            return self.put_limit(caller, pool, capacity, None).await;
         };
 
         let request = Request::PutPool { name: name.into(), capacity, members, since: Since };

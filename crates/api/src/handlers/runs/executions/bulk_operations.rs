@@ -75,7 +75,7 @@ pub(crate) async fn start(call: Call, body: Content) -> HandlerResult {
     parameters.finish()?;
 
     let service = call.service.correcting(correction).await?;
-    let operation = service.execution_service().start_bulk(&caller, action, &filter).await?;
+    let operation = service.execution_service().start_bulk(&caller, action, &filter, None).await?;
     Ok(HttpResponse::Accepted().json(response(&operation)))
 }
 

@@ -181,7 +181,9 @@ fn http_sender() -> (Sender, tempfile::TempDir) {
 fn mail_sender(server: &MockServer) -> Sender {
     let sender = starting_sender();
     let url = format!("smtp://ann:password@{}?tls=off", server.address);
-    sender.set_mail_server(Some(MailServer::new(&url, None, "escapement@example.com").expect("valid")));
+    sender.set_mail_server(Some(
+        MailServer::new(&url, None, "escapement@example.com", Vec::new()).expect("valid"),
+    ));
     sender
 }
 
