@@ -287,6 +287,8 @@ async fn serve(
         storage: storage.clone(),
         files: Arc::new(files),
         log_runtime: Some(log_runtime.handle().clone()),
+        lease: config.execution.lease,
+        simulated_past,
         environment: build_environment(
             &config,
             &node_config,
@@ -297,7 +299,7 @@ async fn serve(
             reloader.clone(),
         ),
     };
-    let started = Node::start_after(simulated_past, dependencies, config.execution.lease).await;
+    let started = Node::start(dependencies).await;
     let node =
         started.map_err(|error| damaged(&storage, &node_config.data).unwrap_or_else(|| error.into()))?;
     let repairer =

@@ -153,10 +153,12 @@ async fn serve(
         storage: Arc::new(MemoryStorage::new()),
         files: Arc::new(MemoryFiles::default()),
         log_runtime: None,
+        lease: config.execution.lease,
+        simulated_past: None,
         // The executors keep the system's clock, so output shows when it was written.
         environment: NodeEnvironment { clock, ..reporting(environment, events.clone()) },
     };
-    let node = Node::start_with_lease(dependencies, config.execution.lease).await?;
+    let node = Node::start(dependencies).await?;
     let _server =
         escapement_http::serve(listener, node.service.clone(), keys, metrics, ServeOptions::default())?;
 

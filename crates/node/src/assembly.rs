@@ -16,7 +16,7 @@ use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
 use escapement_actors::wheel::{WheelDependencies, WheelHandle};
 use escapement_actors::worker::clocks::ClockWatch;
-use escapement_actors::worker::{LEASE, Leases, LeasesDependencies, default_lease};
+use escapement_actors::worker::{LEASE, Leases, LeasesDependencies};
 use escapement_base::identifier::NodeId;
 use escapement_boxed::boxed;
 use escapement_domain::messages::command::WorkerCapabilities;
@@ -83,6 +83,10 @@ pub struct NodeDependencies {
     pub files: Arc<dyn Files>,
     /// The runtime for the Raft log. If absent, the caller's `LocalSet`.
     pub log_runtime: Option<Handle>,
+    /// The length of the leases that the node grants while it leads.
+    pub lease: Duration,
+    /// Makes the history with which a node without a log begins.
+    pub simulated_past: Option<SimulatedPast>,
     /// The actors' dependencies.
     pub environment: NodeEnvironment,
 }
@@ -207,32 +211,6 @@ impl Node {
     /// [`AssemblyError`]; nothing is left running.
     #[boxed(?Send)]
     pub async fn start(dependencies: NodeDependencies) -> Result<Self, AssemblyError> {
-        let lease = default_lease(dependencies.raft.election_max);
-        Self::start_with_lease(dependencies, lease).await
-    }
-
-    /// As [`Node::start`], with the length of the leases that the node grants while it leads.
-    ///
-    /// # Errors
-    /// As [`Node::start`].
-    #[boxed(?Send)]
-    pub async fn start_with_lease(
-        dependencies: NodeDependencies,
-        lease: Duration,
-    ) -> Result<Self, AssemblyError> {
-        Self::start_after(None, dependencies, lease).await
-    }
-
-    /// As [`Node::start_with_lease`]. A node without a log first gets the past that `prelude` makes.
-    ///
-    /// # Errors
-    /// As [`Node::start`].
-    #[boxed(?Send)]
-    pub async fn start_after(
-        simulate_past: Option<SimulatedPast>,
-        dependencies: NodeDependencies,
-        lease: Duration,
-    ) -> Result<Self, AssemblyError> {
         let NodeDependencies {
             node,
             machine,
@@ -243,6 +221,8 @@ impl Node {
             storage,
             files,
             log_runtime,
+            lease,
+            simulated_past,
             environment,
         } = dependencies;
         let has_quarantine = files.has_quarantine();
@@ -261,7 +241,7 @@ impl Node {
         if has_quarantine {
             check_ends(&group, &machine, &projections).await?;
         }
-        if let Some(simulate_past) = simulate_past
+        if let Some(simulate_past) = simulated_past
             && group.pristine().await
             && let Some(past) = simulate_past(Arc::new(OutputCapture(projections.output().clone()))).await
             && let Err(error) = simulated_past::commit(past, &machine, &group, &*transport, &formation).await

@@ -14,6 +14,7 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::pool::Pool;
 use escapement_actors::ports::{Executors, Leadership, Observer, UnlimitedDisk};
+use escapement_actors::worker::default_lease;
 use escapement_base::identifier::NodeId;
 use escapement_domain::messages::command::{Programs, WorkerCapabilities};
 use escapement_executor::{Callbacks, ProcessRules};
@@ -319,6 +320,8 @@ impl StartInputs {
         NodeDependencies {
             node: self.id,
             machine: self.machine,
+            lease: default_lease(self.options.election_max),
+            simulated_past: None,
             raft: self.options,
             disk: self.log.into(),
             transport: Arc::new(transport),
