@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use escapement_actors::ports::ArtifactStore;
 use escapement_audit::ReplayUntil;
-use escapement_audit::backup::{
-    Backup, RestoreError, RestoreExtras, RestoreOptions, RestoreTarget, Restored, restore,
-};
+use escapement_audit::backup::{Backup, RestoreError, RestoreOptions, RestoreTarget, Restored, restore};
 use escapement_base::identifier::{NodeId, TenantId};
 use escapement_cli::admin::cluster::download::unusable;
 use escapement_cli::context::master_key::MasterKeyOptions;
@@ -183,19 +182,20 @@ impl RestoreCommand {
             tenant: self.tenant.clone(),
             make_good: self.catch_up,
             now: system::now(),
+            format: config.storage.format,
         };
         let address = Address { api: node.api.to_string(), peer: node.peer.to_string() };
         let mut progress = Progress::new("events restored");
         let mut show = |done, all| progress.show(done, all);
         let storage = Arc::new(storage);
-        let mut extras = RestoreExtras { format: Some(config.storage.format), ..RestoreExtras::default() };
+        let mut artifacts: Option<Arc<dyn ArtifactStore>> = None;
         if backup.needs_artifact_store() {
-            let artifacts =
+            let store =
                 restored_artifacts(config, node, keys.clone()).map_err(|error| Failure::caused_by(&error))?;
-            extras.artifacts = Some(Arc::new(artifacts));
+            artifacts = Some(Arc::new(store));
         }
         let files = Arc::new(DiskFiles::below(&node.data).encrypted_with(keys));
-        let target = RestoreTarget { foundation, storage, files, address: &address };
+        let target = RestoreTarget { foundation, storage, files, address: &address, artifacts };
         let mut rewound = RewoundState::default();
         let inspect = |state: &ClusterState| {
             if state.agents().iter().len() > 0 {
@@ -213,7 +213,7 @@ impl RestoreCommand {
             };
             relocations(peers, &config.cluster, state)
         };
-        let restoring = restore(backup, &options, target, extras, inspect, &mut show);
+        let restoring = restore(backup, &options, target, inspect, &mut show);
         match actix_web::rt::System::new().block_on(restoring) {
             Ok(restored) => Ok((restored, rewound)),
             Err(RestoreError::Backup(error)) => Err(unusable(&self.file)(error)),

@@ -23,6 +23,6 @@ pub use file::NewFile;
 pub use frozen_state::FrozenState;
 pub use manifest::Manifest;
 pub use reading::{Backup, BackupError, Verified, VerifiedChain};
-pub use restoration::{RestoreError, RestoreExtras, RestoreOptions, RestoreTarget, Restored, restore};
+pub use restoration::{RestoreError, RestoreOptions, RestoreTarget, Restored, restore};
 pub use rotation::Rotation;
 pub use stopped::{Rescued, rescue};

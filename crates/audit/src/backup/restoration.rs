@@ -16,7 +16,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::{ArtifactKey, ArtifactStore};
-use escapement_base::codec;
 use escapement_base::identifier::TenantId;
 use escapement_base::timestamp::{Stamp, Timestamp};
 use escapement_domain::messages::event::Event;
@@ -79,6 +78,8 @@ pub struct RestoreOptions {
     pub make_good: bool,
     /// The current time.
     pub now: Timestamp,
+    /// The newest format that may be adopted.
+    pub format: u8,
 }
 
 /// The result of a restore.
@@ -108,13 +109,6 @@ pub struct RestoreTarget<'a> {
     pub files: Arc<dyn Files>,
     /// The address of its node.
     pub address: &'a Address,
-}
-
-/// What a node's configuration adds to a restore.
-#[derive(Default)]
-pub struct RestoreExtras {
-    /// The newest format that may be adopted; any if absent.
-    pub format: Option<u8>,
     /// Stores the backup's artifacts. Without it, its output and artifacts are not restored.
     pub artifacts: Option<Arc<dyn ArtifactStore>>,
 }
@@ -131,11 +125,11 @@ pub async fn restore(
     backup: Backup,
     options: &RestoreOptions,
     target: RestoreTarget<'_>,
-    extras: RestoreExtras,
     relocations: impl FnOnce(&ClusterState) -> Vec<ShardRequest>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Restored, RestoreError> {
-    let (RestoreTarget { foundation, storage, files, address }, backup) = (target, Arc::new(backup));
+    let RestoreTarget { foundation, storage, files, address, artifacts } = target;
+    let backup = Arc::new(backup);
     // Before the state, so that only one of the two is in memory.
     backup.begin()?;
     let (log_index, state) = backup.state_at(options)?;
@@ -145,8 +139,9 @@ pub async fn restore(
     backup.put_snapshot(files.clone())?;
     let read_models = Projections::start(machine.clone(), storage, files)?;
     fill(&read_models, backup.clone(), &machine, progress).await?;
-    let (stamp, format) = (Stamp::from(options.now), extras.format.unwrap_or(codec::VERSION));
-    let artifacts = extras.artifacts.filter(|_| backup.needs_artifact_store());
+    let stamp = Stamp::from(options.now);
+    let format = options.format;
+    let artifacts = artifacts.filter(|_| backup.needs_artifact_store());
     let has_files = artifacts.is_some() && backup.has_files();
     machine.settle(|state, index| {
         Ok::<_, TimetableError>(state.begin_restore(index, stamp, format, has_files))
