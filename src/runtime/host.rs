@@ -18,7 +18,6 @@ use escapement_agent::{
     input_source, sample_host, sweeping_workspaces_on,
 };
 use escapement_base::identifier::{NodeId, TenantId};
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::hosts::{AgentId, Labels, node_host};
 use escapement_http::Problem;
 use escapement_node::assembly::Node;
@@ -100,12 +99,12 @@ impl Host {
     }
 
     async fn until_needed(&self) {
+        self.machine.until_current().await;
         let (id, mut applied) = (self.id(), self.machine.watch_applied());
         while !self.machine.read(|replica| {
-            replica.supports(Capability::Agents)
-                && (!self.labels.is_empty()
-                    || replica.agents().get(&id).is_some()
-                    || replica.queue().waits_for_node_host(&id.1))
+            !self.labels.is_empty()
+                || replica.agents().get(&id).is_some()
+                || replica.queue().waits_for_node_host(&id.1)
         }) {
             tokio::time::sleep(CHECK_INTERVAL).await;
             // It cannot fail, because the machine has the sender.

@@ -9,7 +9,6 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::ports::Log as _;
 use escapement_agent::memory_total;
 use escapement_base::identifier::TenantId;
-use escapement_domain::encoding::capability::Capability;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tenants::memory::MemoryRequest;
 use escapement_node::assembly::Node;
@@ -36,7 +35,7 @@ pub(super) fn keep_limits_current(
         let mut applied = machine.watch_applied();
         loop {
             disk_space.set_state_bytes(machine.read(|state| state.memory_usage(None).total()));
-            if !machine.supports(Capability::MemoryLimits) {
+            if machine.is_outdated() {
                 if applied.changed().await.is_err() {
                     return;
                 }
