@@ -1,4 +1,5 @@
-//! What each [format version](escapement_base::codec) added: the one table that code consults instead of comparing versions.
+//! The rules that depend on the [format version](escapement_base::codec): the one table that code consults instead of comparing
+//! versions.
 
 macro_rules! capabilities {
     ($($(#[$description:meta])* $name:ident = $format:literal,)*) => {
@@ -27,64 +28,30 @@ capabilities! {
     ClockCorrections = 10,
     /// The state tracks resumptions, skipped instants, the start of a retry wait, and advances of the window.
     HistoryFields = 10,
-    /// Secrets, API keys, notifications and pings.
-    Secrets = 11,
-    /// Legal holds.
-    LegalHolds = 12,
-    /// Pauses with an end or a reason, and a task's `notify` list.
-    PauseTerms = 12,
     /// Executions record who requested them.
     Requesters = 13,
     /// The log records activities.
     Activities = 13,
     /// Users can be disabled.
     DisabledUsers = 13,
-    /// API keys that are limited to queues, labels or calls.
-    KeyLimits = 13,
-    /// Revoked tokens.
-    RevokedTokens = 13,
-    /// Tenants can be deleted.
-    TenantDeletion = 13,
-    /// Alert rules.
-    AlertRules = 13,
-    /// Quotas.
-    Quotas = 13,
     /// Data is encrypted at rest.
     Encryption = 13,
-    /// Changes of several tasks in one command.
-    TaskBatches = 14,
     /// A disabled owner also stops manual starts and open executions, and not only occurrences.
     OwnerEnforcement = 15,
-    /// Authors of tasks, and scopes of secrets.
-    Authorship = 15,
     /// Lost attempts are counted.
     CountedLosses = 16,
     /// A known worker that joins again changes its slots and what it can run.
     WorkerReconfiguration = 16,
-    /// The bound on the length of a node's lease can be changed.
-    LeaseBound = 16,
-    /// The log records repairs.
-    RepairActivities = 16,
-    /// Secrets can be encrypted again under another key.
-    KeyRotation = 16,
-    /// Incidents.
-    Incidents = 17,
     /// Monitors.
     Monitors = 17,
     /// An alert is resolved with its own reason, and when its rule ends.
     AlertSettlement = 17,
     /// `QueueUnattended` means that work waits with no worker.
     UnattendedQueues = 17,
-    /// Alert rules on `disk_full_in`.
-    DiskForecast = 17,
     /// Undelivered messages are resent automatically, and can be discarded.
     MessageCatchUp = 18,
     /// A task's deadline counts from the expected ping, and a manual start expects one.
     ExpectedPings = 18,
-    /// `rrule` triggers.
-    RecurrenceRules = 18,
-    /// Hooks.
-    Hooks = 19,
     /// Workflows and parameters.
     Workflows = 19,
     /// Runs know their origin, and a retry knows why a step was skipped.
@@ -103,12 +70,6 @@ capabilities! {
     JoinTokenNames = 23,
     /// Earlier values are recorded.
     ChangeHistory = 23,
-    /// Artifacts can be symbolic links.
-    ArtifactLinks = 23,
-    /// Nodes record the progress that programs report in their output.
-    OutputProgress = 23,
-    /// Grants.
-    Grants = 23,
     /// Tasks have a backlog, and a manual start beyond the limit is rejected, not skipped.
     Backlogs = 23,
     /// Work is metered, and steps count against quotas.
@@ -119,18 +80,10 @@ capabilities! {
     DeferredRequesters = 23,
     /// An API key counts as its creator in approvals.
     KeyCreators = 23,
-    /// The reasons of waits are recorded.
-    WaitNotes = 23,
     /// Test results are recorded, and workers and targets deliver files.
     TestHistory = 23,
     /// Runs have numbers, the error of a failed run names its cause, and deadlocks of runs are detected.
     RunNumbers = 23,
-    /// The log records reads of output and artifacts.
-    ReadActivities = 23,
-    /// A move waits for the artifacts that open runs need.
-    MoveStalls = 23,
-    /// Completions can share a command.
-    SharedCompletions = 23,
     /// Memory limits, and the compact deduplication window.
     MemoryLimits = 24,
     /// Snapshots have bounded parts, and repeat neither definitions nor parameters.
@@ -143,22 +96,12 @@ capabilities! {
     Scripts = 24,
     /// Events in a list of triggers, and values from triggers, backfills and the previous result.
     TriggerValues = 24,
-    /// Alert rules on `result`.
-    ResultAlerts = 24,
-    /// The artifacts and test cases of a called task reach its caller.
-    CallArtifacts = 24,
     /// The error of a rejected approval has the comment.
     RejectionComments = 24,
-    /// Drains of agents have an end or a reason.
-    DrainTerms = 24,
-    /// A dead node has an incident.
-    NodeIncidents = 24,
     /// An attempt that an older agent has no trace of is not repeated while its supervisor may run.
     UntracedAttempts = 24,
     /// `if_offline: skip` waits for an agent that may be restarting.
     AwaitedRestarts = 24,
-    /// Bulk retries and cancellations that run in the cluster.
-    BulkOperations = 24,
     /// Hand-backs are recorded, a retry waits for a leased attempt that has timed out, and a job that was lost twice runs alone.
     LeaseRules = 24,
     /// A new cause of failures is reported while an incident is open.
@@ -169,10 +112,6 @@ capabilities! {
     IndexedParameters = 24,
     /// An incident stays open while a task's jobs alternate between failure and success.
     HeldRecoveries = 24,
-    /// The test history has the commit and the quarantines of each run, and no shard in the place of a case.
-    TestRunDetails = 24,
-    /// Quarantines of test cases, and exclusions of runs from flakiness.
-    TestExemptions = 24,
     /// A run is cancelled if `if_offline: skip` has skipped all of its work.
     HostlessRuns = 24,
     /// An attempt on a host is overdue only when its supervisor has had the time to end it.
@@ -197,20 +136,12 @@ capabilities! {
     BusinessDays = 25,
     /// Joins by date, `wait` and `poll` steps, reruns, and deadlines that reach back.
     DateDependencies = 25,
-    /// A task can be given to another owner.
-    OwnerChanges = 25,
     /// The usual duration of a workflow counts only the time in which one of its steps runs.
     BusyDurations = 25,
     /// A manual retry takes its turn and keeps its values, jobs can be corrected, and holds apply after a wait.
     RetryRules = 25,
-    /// The test history has the time that the names of a split spend outside of their cases.
-    SuiteTimes = 25,
-    /// A pool can have named members.
-    PoolMembers = 25,
     /// With `if_offline: fail`, an attempt on a host that is out of contact ends after its timeout.
     SilentTimeouts = 25,
-    /// Alert rules on hosts, on short runs and on trends.
-    ResourceAlerts = 25,
     /// A restore ends the drains of nodes, and the steps of a new run wait no longer than their task would.
     FreshRestores = 25,
     /// An execution that waits for its turn also waits for a leased attempt that has timed out.
