@@ -82,7 +82,12 @@ pub enum Intent {
         concurrency: u32,
     },
     /// A request about one task, proposed unchanged.
-    OfTask(TaskId, Request),
+    OfTask {
+        /// The task.
+        task: TaskId,
+        /// The request.
+        request: Request,
+    },
     /// A request that is not about a single task, proposed unchanged.
     Shared(Request),
     /// Atomic task changes, as many as [fit in one command](crate::task::parts::fit_into_one).
@@ -108,7 +113,7 @@ impl Intent {
     pub fn task(&self) -> Option<TaskId> {
         match self {
             Self::CreateTask(draft) => Some(draft.task),
-            Self::UpdateTask { task, .. } | Self::Backfill { task, .. } | Self::OfTask(task, _) => {
+            Self::UpdateTask { task, .. } | Self::Backfill { task, .. } | Self::OfTask { task, .. } => {
                 Some(*task)
             }
             Self::CreateTasks(_) | Self::StageTasks { .. } | Self::Shared(_) | Self::ChangeTasks(_) => None,
@@ -162,7 +167,14 @@ pub enum TaskChangeRequest {
         version: u32,
     },
     /// Creates a deleted task again.
-    Restore(Box<Draft>, Box<Lineage>, Since<23>),
+    Restore {
+        /// The task to create.
+        draft: Box<Draft>,
+        /// What it continues of the deleted task.
+        lineage: Box<Lineage>,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 impl TaskChangeRequest {
@@ -170,7 +182,7 @@ impl TaskChangeRequest {
     #[must_use]
     pub fn task(&self) -> TaskId {
         match self {
-            Self::Create(draft) | Self::Restore(draft, ..) => draft.task,
+            Self::Create(draft) | Self::Restore { draft, .. } => draft.task,
             Self::Update { task, .. } | Self::Delete { task, .. } => *task,
         }
     }
@@ -179,7 +191,7 @@ impl TaskChangeRequest {
     #[must_use]
     pub fn definition(&self) -> Option<&Definition> {
         match self {
-            Self::Create(draft) | Self::Restore(draft, ..) => Some(&draft.definition),
+            Self::Create(draft) | Self::Restore { draft, .. } => Some(&draft.definition),
             Self::Update { definition, .. } => Some(definition),
             Self::Delete { .. } => None,
         }

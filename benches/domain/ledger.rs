@@ -29,7 +29,7 @@ impl Source for SameRows {
     fn read(&self, key: Key) -> Option<Vec<u8>> {
         let key = match key {
             Key::Task(_) => Key::Task(TASK),
-            Key::Block(number, _) => Key::Block(number, TASK),
+            Key::Block { period: number, .. } => Key::Block { period: number, task: TASK },
             other => other,
         };
         self.0.get(&key.to_bytes()).cloned()

@@ -46,11 +46,11 @@ pub(super) fn keep_limits_current(
             let is_leader = leadership.borrow().leading;
             let request = machine.read(|state| {
                 if members.contains_key(&id.0) && state.node_memory().get(&id) != bytes.as_ref() {
-                    return Some(MemoryRequest::Report(id, bytes));
+                    return Some(MemoryRequest::Report { node: id, bytes });
                 }
                 match state.node_memory().keys().find(|node| !members.contains_key(&node.0)) {
                     _ if !is_leader => None,
-                    Some(former) => Some(MemoryRequest::Report(*former, None)),
+                    Some(former) => Some(MemoryRequest::Report { node: *former, bytes: None }),
                     None => state.needs_memory_review().then_some(MemoryRequest::Review),
                 }
             });

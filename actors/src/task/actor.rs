@@ -120,13 +120,14 @@ impl Handler<ExecuteCommand> for TaskActor {
 /// metered task would only compete for the entry's budget.
 pub(super) fn is_independent(proposer: &Proposer, Submission { client, intent }: &Submission) -> bool {
     match intent {
-        Intent::OfTask(
-            _,
-            Request::CompleteAttempt { .. }
-            | Request::CompleteWithArtifacts(..)
-            | Request::ReportProgress { .. },
-        ) => true,
-        Intent::OfTask(task, request) if is_manual_start(request) => proposer.machine().read(|replica| {
+        Intent::OfTask {
+            request:
+                Request::CompleteAttempt { .. }
+                | Request::CompleteWithArtifacts(..)
+                | Request::ReportProgress { .. },
+            ..
+        } => true,
+        Intent::OfTask { task, request } if is_manual_start(request) => proposer.machine().read(|replica| {
             let task = replica.tenant_number(&client.tenant).and_then(|tenant| replica.task(tenant, *task));
             task.is_some_and(|task| task.takes_jobs() && !task.is_metered())
         }),
@@ -146,8 +147,9 @@ pub(super) async fn execute(
     }
     let settles_first = matches!(
         intent,
-        Intent::UpdateTask { .. } | Intent::OfTask(_, Request::PauseTask { .. } | Request::DeleteTask { .. })
-    ) || matches!(&intent, Intent::OfTask(_, request) if matches!(request.start_request(), Some(StartRequest::Hold(..))));
+        Intent::UpdateTask { .. }
+            | Intent::OfTask { request: Request::PauseTask { .. } | Request::DeleteTask { .. }, .. }
+    ) || matches!(&intent, Intent::OfTask { request, .. } if matches!(request.start_request(), Some(StartRequest::Hold { .. })));
     for _ in 0..ROUNDS_MAX {
         if settles_first && proposer.settle(&client.tenant, task).await? {
             continue;
@@ -171,7 +173,9 @@ fn respond_locally(proposer: &Proposer, client: &Client, intent: &Intent) -> Opt
     }
     let (task, expected) = match intent {
         Intent::UpdateTask { task, expected_version, .. }
-        | Intent::OfTask(_, Request::DeleteTask { task, expected_version }) => (*task, (*expected_version)?),
+        | Intent::OfTask { request: Request::DeleteTask { task, expected_version }, .. } => {
+            (*task, (*expected_version)?)
+        }
         _ => return None,
     };
     let index = proposer.machine().applied();
@@ -209,7 +213,7 @@ async fn propose(
                 SubmissionTimes { issued_at: client.issued_at, at: stamp.at },
             )?
         }
-        Intent::OfTask(task, request)
+        Intent::OfTask { task, request }
             if let Some(StartRequest::Backfill { instants, concurrency, values, .. }) =
                 request.start_request()
                 && let [from, to] = instants[..] =>
@@ -224,7 +228,7 @@ async fn propose(
             }
             .into()
         }
-        Intent::OfTask(task, request) => {
+        Intent::OfTask { task, request } => {
             if let Request::ChangeOccurrence { at: instant, change, .. } = request {
                 let planned = planned(proposer, client, *task).await?;
                 planned.map_or(Ok(()), |planned| planned.can_change(*instant, *change, stamp.at))?;

@@ -127,9 +127,11 @@ fn change(
 ) -> Result<TaskChange, SubmitError> {
     Ok(match requested {
         TaskChangeRequest::Create(draft) => TaskChange::Create(new_task((**draft).clone(), times)?),
-        TaskChangeRequest::Restore(draft, lineage, _) => {
-            TaskChange::Restore(restored(draft, lineage.created_at, times.at)?, lineage.clone(), Since)
-        }
+        TaskChangeRequest::Restore { draft, lineage, .. } => TaskChange::Restore {
+            new: restored(draft, lineage.created_at, times.at)?,
+            lineage: lineage.clone(),
+            since: Since,
+        },
         TaskChangeRequest::Update { task, version, definition, paused } => {
             let (rules, definition, next) = replacement(*task, definition, present, times)?;
             TaskChange::Update { task: *task, version: *version, rules, definition, next, paused: *paused }

@@ -43,7 +43,10 @@ pub(super) async fn execute(
             request @ (Request::PutCalendar { .. } | Request::RetryRun(_) | Request::Start(..)),
         ) => Box::pin(propose_and_plan(&proposer, client, request)).await,
         Intent::Shared(request) => propose_once(&proposer, client, request).await,
-        Intent::CreateTask(_) | Intent::UpdateTask { .. } | Intent::Backfill { .. } | Intent::OfTask(..) => {
+        Intent::CreateTask(_)
+        | Intent::UpdateTask { .. }
+        | Intent::Backfill { .. }
+        | Intent::OfTask { .. } => {
             debug_assert!(false, "single-task requests go to the task's actor");
             Err(SubmitError::Stopped { reason: "internal error: the request was misrouted".into() })
         }

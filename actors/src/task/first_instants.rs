@@ -87,7 +87,7 @@ pub(crate) fn plan(
         Request::ChangeTasks(changes) => {
             for (_, change) in &mut changes.items {
                 match change {
-                    TaskChange::Create(new) | TaskChange::Restore(new, ..) => create(new),
+                    TaskChange::Create(new) | TaskChange::Restore { new, .. } => create(new),
                     TaskChange::Update { task, rules, definition, next, .. } => {
                         replace(*task, rules, definition, next)
                     }

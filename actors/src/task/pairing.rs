@@ -30,7 +30,7 @@ pub(super) struct LeasePairing {
 
 /// The queue to which a submission adds a job, if that is empty.
 fn empty_queue_of(proposer: &Proposer, Submission { client, intent }: &Submission) -> Option<QueueKey> {
-    let Intent::OfTask(task, request) = intent else { return None };
+    let Intent::OfTask { task, request } = intent else { return None };
     let queues_job = match request.start_request() {
         Some(StartRequest::Run { jobs, .. }) => jobs.iter().any(|job| job.delay.is_none()),
         _ => is_manual_start(request),

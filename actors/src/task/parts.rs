@@ -52,7 +52,7 @@ pub fn fit_into_one(items: &[(Arc<str>, TaskChangeRequest)]) -> Result<(), Rejec
         return Err(too_many("changes in one step", CHANGES_PER_COMMAND_MAX));
     }
     let bytes = items.iter().map(|(place, requested)| {
-        let lineage = if let TaskChangeRequest::Restore(_, lineage, _) = requested {
+        let lineage = if let TaskChangeRequest::Restore { lineage, .. } = requested {
             codec::encode(lineage).len()
         } else {
             0

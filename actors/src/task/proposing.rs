@@ -189,7 +189,7 @@ fn adds_work(request: &Request) -> bool {
     if let Request::Shard(request, _) = request {
         return matches!(
             request.step,
-            ShardStep::Prepare { .. } | ShardStep::Copy { .. } | ShardStep::Stage(..)
+            ShardStep::Prepare { .. } | ShardStep::Copy { .. } | ShardStep::Stage { .. }
         );
     }
     if let Request::ChangeTasks(changes) = request {
@@ -199,8 +199,8 @@ fn adds_work(request: &Request) -> bool {
         || matches!(
             request.start_request(),
             Some(
-                StartRequest::Retry(..)
-                    | StartRequest::RetryRun(..)
+                StartRequest::Retry { .. }
+                    | StartRequest::RetryRun { .. }
                     | StartRequest::CatchUp { .. }
                     | StartRequest::MakeUp { .. }
                     | StartRequest::Backfill { .. }

@@ -54,7 +54,7 @@ impl CalendarChecks {
     pub(super) fn on_record(&mut self, Record { header, event, .. }: &Record, replica: &ClusterState) {
         match (event, event.start_event()) {
             (Event::ZoneDataAdopted(_), _) => *self = Self::of(replica),
-            (Event::CalendarPut { name, .. }, _) | (_, Some(StartEvent::Calendar(name, _))) => {
+            (Event::CalendarPut { name, .. }, _) | (_, Some(StartEvent::Calendar { name, .. })) => {
                 let state = replica.calendar_state(header.tenant, name);
                 self.set((header.tenant, name.clone()), state.map(|state| check_time(state, header.at)));
             }
@@ -133,7 +133,7 @@ mod tests {
 
         let mut changes =
             Vec::from_iter(leader.records.iter().filter_map(|record| match record.event.start_event()? {
-                StartEvent::Calendar(_, state) => Some((record.header.at, state.is_open)),
+                StartEvent::Calendar { state, .. } => Some((record.header.at, state.is_open)),
                 _ => None,
             }));
         changes.dedup_by_key(|(_, is_open)| *is_open);

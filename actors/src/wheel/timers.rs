@@ -256,7 +256,7 @@ pub(super) fn waits_of(event: &Event, replica: &ClusterState) -> Option<(Executi
         Event::TaskScheduled { execution, .. }
         | Event::TaskReopened { execution, .. }
         | Event::ExecutionRedefined { execution, .. } => Some((*execution, true)),
-        Event::Start(event, _) if let StartEvent::DelayEnded(_, execution) = &**event => {
+        Event::Start(event, _) if let StartEvent::DelayEnded { execution, .. } = &**event => {
             Some((*execution, true))
         }
         Event::TaskReleased { execution, .. } if execution.is_step() => Some((*execution, false)),

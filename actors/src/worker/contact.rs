@@ -107,7 +107,7 @@ impl Findings {
             .collect();
         for (agent, id) in &self.overdue {
             requests.push(AgentRequest::Instance(
-                InstanceRequest::Overdue(agent.clone(), vec![(*id, false)]),
+                InstanceRequest::Overdue { agent: agent.clone(), attempts: vec![(*id, false)] },
                 Since,
             ));
         }

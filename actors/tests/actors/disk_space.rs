@@ -59,20 +59,22 @@ fn a_full_disk_rejects_new_work_and_lets_running_work_finish() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(router.submit(create(10)).await, Err(SubmitError::NoRoom));
         assert_eq!(
-            cluster.submit(1, Intent::OfTask(running, Request::RunTask { task: running })).await,
+            cluster
+                .submit(1, Intent::OfTask { task: running, request: Request::RunTask { task: running } })
+                .await,
             Err(SubmitError::NoRoom)
         );
         assert_eq!(router.submit(before).await, first, "a repeated command gets its original response");
         let paused = cluster
             .submit(
                 1,
-                Intent::OfTask(
-                    TaskId(9),
-                    Request::PauseTask {
+                Intent::OfTask {
+                    task: TaskId(9),
+                    request: Request::PauseTask {
                         task: TaskId(9),
                         terms: escapement_domain::tasks::state::PauseTerms::NONE,
                     },
-                ),
+                },
             )
             .await
             .expect("a pause adds no work");

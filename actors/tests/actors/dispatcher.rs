@@ -85,7 +85,8 @@ fn a_cancel_reaches_the_executor() {
         let task = cluster.create(7, scripted(once(10))).await;
         until(|| cluster.script.starts().len() == 1).await;
         let execution = cluster.open()[0].id;
-        let cancelled = cluster.submit(1, Intent::OfTask(task, Request::CancelExecution { execution })).await;
+        let cancelled =
+            cluster.submit(1, Intent::OfTask { task, request: Request::CancelExecution { execution } }).await;
         assert!(cancelled.is_ok_and(|response| response.outcome.is_ok()));
         until(|| last_status(&cluster, task) == Some(Status::Cancelled)).await;
         assert_eq!(cluster.script.ends(), [(NodeId(1), EndKind::Cancelled)]);
@@ -100,7 +101,7 @@ fn a_deleted_task_takes_its_running_attempt_with_it() {
         let task = cluster.create(7, scripted(once(10))).await;
         until(|| cluster.script.starts().len() == 1).await;
         let deleted = cluster
-            .submit(1, Intent::OfTask(task, Request::DeleteTask { task, expected_version: None }))
+            .submit(1, Intent::OfTask { task, request: Request::DeleteTask { task, expected_version: None } })
             .await;
         assert!(deleted.is_ok_and(|response| response.outcome.is_ok()));
         until(|| cluster.open().is_empty()).await;

@@ -26,7 +26,10 @@ async fn waiting(nodes: u64, timeout: Span) -> TestCluster {
     until(|| cluster.nodes[&1].wheel.counts().turning).await;
     let action = Action::Queue { queue: "suites".into(), payload: None };
     let task = cluster.create(7, Definition { action, timeout, ..noop(Trigger::Manual) }).await;
-    cluster.submit(1, Intent::OfTask(task, Request::RunTask { task })).await.expect("node 1 leads");
+    cluster
+        .submit(1, Intent::OfTask { task, request: Request::RunTask { task } })
+        .await
+        .expect("node 1 leads");
     cluster
 }
 
@@ -95,7 +98,10 @@ fn a_queue_leaves_the_wait_list_of_a_pool_when_no_worker_polls_it() {
         let task = Definition { action, resources, overlap: Overlap::Allow, ..noop(Trigger::Manual) };
         let task = cluster.create(7, task).await;
         for _ in 0..2 {
-            cluster.submit(1, Intent::OfTask(task, Request::RunTask { task })).await.expect("node 1 leads");
+            cluster
+                .submit(1, Intent::OfTask { task, request: Request::RunTask { task } })
+                .await
+                .expect("node 1 leads");
         }
         assert_eq!(lease(&cluster, 1).await.len(), 1, "the other one waits for the pool");
         assert_eq!(cluster.attended(), 1);
@@ -115,7 +121,10 @@ fn a_queue_is_reported_ten_seconds_after_its_last_lease_and_until_it_is_paused()
         let task =
             cluster.create(7, Definition { action, overlap: Overlap::Allow, ..noop(Trigger::Manual) }).await;
         for _ in 0..40 {
-            cluster.submit(1, Intent::OfTask(task, Request::RunTask { task })).await.expect("node 1 leads");
+            cluster
+                .submit(1, Intent::OfTask { task, request: Request::RunTask { task } })
+                .await
+                .expect("node 1 leads");
         }
         for _ in 0..3 {
             tokio::time::sleep(Duration::from_secs(8)).await;
@@ -166,7 +175,10 @@ fn heartbeats_hold_back_a_retry_for_five_minutes_after_the_timeout() {
         let slow =
             Definition { action, timeout: Span::seconds(2), retry: Retry::DEFAULT, ..noop(Trigger::Manual) };
         let task = cluster.create(7, slow).await;
-        cluster.submit(1, Intent::OfTask(task, Request::RunTask { task })).await.expect("node 1 leads");
+        cluster
+            .submit(1, Intent::OfTask { task, request: Request::RunTask { task } })
+            .await
+            .expect("node 1 leads");
 
         let held = lease(&cluster, 1).await[0];
         for _ in 0..15 {
@@ -202,7 +214,7 @@ fn a_heartbeat_response_reports_cancellation() {
         let held = lease(&cluster, 1).await[0];
         let task = escapement_base::identifier::TaskId(7);
         cluster
-            .submit(1, Intent::OfTask(task, Request::CancelExecution { execution: held.0 }))
+            .submit(1, Intent::OfTask { task, request: Request::CancelExecution { execution: held.0 } })
             .await
             .expect("it leads");
         assert_eq!(

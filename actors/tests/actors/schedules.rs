@@ -62,7 +62,7 @@ fn occurrences_are_skipped_and_moved_manually() {
         ] {
             execute(
                 &cluster,
-                Intent::OfTask(task, Request::ChangeOccurrence { task, at: at(instant), change }),
+                Intent::OfTask { task, request: Request::ChangeOccurrence { task, at: at(instant), change } },
             )
             .await;
         }
@@ -84,10 +84,10 @@ fn a_time_without_an_occurrence_is_rejected_with_the_next_occurrence() {
         let refused = cluster
             .submit(
                 1,
-                Intent::OfTask(
+                Intent::OfTask {
                     task,
-                    Request::ChangeOccurrence { task, at: at(15), change: OccurrenceOverride::Skip },
-                ),
+                    request: Request::ChangeOccurrence { task, at: at(15), change: OccurrenceOverride::Skip },
+                },
             )
             .await;
         let Err(SubmitError::Unschedulable { pointer, detail }) = refused else { panic!("{refused:?}") };

@@ -48,8 +48,10 @@ fn a_command_whose_response_was_lost_is_applied_once() {
     play(async {
         let cluster = TestCluster::new(1, &[]);
         let task = cluster.create(7, noop(every(3_600))).await;
-        let run =
-            Submission { client: cluster.client(), intent: Intent::OfTask(task, Request::RunTask { task }) };
+        let run = Submission {
+            client: cluster.client(),
+            intent: Intent::OfTask { task, request: Request::RunTask { task } },
+        };
         cluster.nodes[&1].log.set_faults(|faults| faults.lost_responses = 1);
         assert_eq!(cluster.nodes[&1].router.submit(run.clone()).await, Err(SubmitError::Unknown));
         let again = cluster.nodes[&1].router.submit(run).await.expect("node 1 leads");
@@ -91,7 +93,13 @@ fn a_due_moved_occurrence_is_settled_before_its_task_is_changed_or_deleted() {
         let move_to = async |instant, to| {
             let change = OccurrenceOverride::Move { to: at(to) };
             let moved = cluster
-                .submit(1, Intent::OfTask(task, Request::ChangeOccurrence { task, at: at(instant), change }))
+                .submit(
+                    1,
+                    Intent::OfTask {
+                        task,
+                        request: Request::ChangeOccurrence { task, at: at(instant), change },
+                    },
+                )
                 .await;
             assert!(moved.is_ok_and(|response| response.outcome.is_ok()));
         };
@@ -107,10 +115,13 @@ fn a_due_moved_occurrence_is_settled_before_its_task_is_changed_or_deleted() {
             cluster
                 .submit(
                     1,
-                    Intent::OfTask(
+                    Intent::OfTask {
                         task,
-                        Request::PauseTask { task, terms: escapement_domain::tasks::state::PauseTerms::NONE },
-                    ),
+                        request: Request::PauseTask {
+                            task,
+                            terms: escapement_domain::tasks::state::PauseTerms::NONE,
+                        },
+                    },
                 )
                 .await,
         );
@@ -119,7 +130,10 @@ fn a_due_moved_occurrence_is_settled_before_its_task_is_changed_or_deleted() {
         tokio::time::sleep(Duration::from_secs(15)).await;
         done(
             cluster
-                .submit(1, Intent::OfTask(task, Request::DeleteTask { task, expected_version: None }))
+                .submit(
+                    1,
+                    Intent::OfTask { task, request: Request::DeleteTask { task, expected_version: None } },
+                )
                 .await,
         );
         let missed = |request: &Request| matches!(request, Request::MissMoved(moved) if moved.len() == 1);
@@ -139,10 +153,13 @@ fn an_occurrence_due_in_flight_is_settled_and_the_command_retried_under_its_id()
         cluster.nodes[&1].log.set_faults(|faults| faults.delay = Duration::from_millis(30));
         let pause = cluster.submit(
             1,
-            Intent::OfTask(
+            Intent::OfTask {
                 task,
-                Request::PauseTask { task, terms: escapement_domain::tasks::state::PauseTerms::NONE },
-            ),
+                request: Request::PauseTask {
+                    task,
+                    terms: escapement_domain::tasks::state::PauseTerms::NONE,
+                },
+            },
         );
         let other = async {
             tokio::time::sleep(Duration::from_millis(15)).await;
@@ -188,7 +205,8 @@ fn starts_of_jobs_do_not_wait_for_each_other_and_keep_their_order_to_a_change() 
             200 => Request::DeleteTask { task, expected_version: None },
             _ => Request::RunTask { task },
         };
-        let responses = (0..250).map(|position| cluster.submit(1, Intent::OfTask(task, request(position))));
+        let responses =
+            (0..250).map(|position| cluster.submit(1, Intent::OfTask { task, request: request(position) }));
         let responses = futures::future::join_all(responses).await;
         let accepted: Vec<_> =
             responses.iter().map(|it| it.as_ref().expect("proposed").outcome.is_ok()).collect();
@@ -202,8 +220,9 @@ fn commands_of_one_task_go_one_at_a_time_and_too_many_are_refused() {
         let cluster = TestCluster::new(1, &[]);
         let task = cluster.create(7, Definition { overlap: Overlap::QueueAll, ..noop(every(3_600)) }).await;
         cluster.nodes[&1].log.set_faults(|faults| faults.delay = Duration::from_millis(100));
-        let responses: Vec<_> =
-            (0..100).map(|_| cluster.submit(1, Intent::OfTask(task, Request::RunTask { task }))).collect();
+        let responses: Vec<_> = (0..100)
+            .map(|_| cluster.submit(1, Intent::OfTask { task, request: Request::RunTask { task } }))
+            .collect();
         let responses = futures::future::join_all(responses).await;
         let busy = responses.iter().filter(|response| **response == Err(SubmitError::Busy)).count();
         assert!((30..=36).contains(&busy), "{busy} of 100 do not fit into the mailbox");
@@ -220,14 +239,17 @@ fn an_idle_actor_is_passivated() {
         cluster.create(7, noop(every(3_600))).await;
         let router = &cluster.nodes[&1].router;
         assert_eq!(router.active_tasks(), 0, "a create needs no actor");
-        let resumed =
-            cluster.submit(1, Intent::OfTask(TaskId(7), Request::ResumeTask { task: TaskId(7) })).await;
+        let resumed = cluster
+            .submit(1, Intent::OfTask { task: TaskId(7), request: Request::ResumeTask { task: TaskId(7) } })
+            .await;
         assert!(resumed.is_ok());
         assert_eq!(router.active_tasks(), 1);
         tokio::time::sleep(Duration::from_secs(20)).await;
         assert_eq!(router.active_tasks(), 1);
         until(|| router.active_tasks() == 0).await;
-        let again = cluster.submit(1, Intent::OfTask(TaskId(7), Request::RunTask { task: TaskId(7) })).await;
+        let again = cluster
+            .submit(1, Intent::OfTask { task: TaskId(7), request: Request::RunTask { task: TaskId(7) } })
+            .await;
         assert!(again.is_ok_and(|response| response.outcome.is_ok()));
         assert_eq!(router.active_tasks(), 1);
     });
@@ -405,8 +427,9 @@ fn a_leader_whose_clock_jumped_stamps_nothing() {
         tokio::time::sleep(Duration::from_secs(30)).await;
         assert_eq!(cluster.open().len(), 0);
         assert!(!clocks.is_agreed());
-        let refused =
-            cluster.submit(1, Intent::OfTask(TaskId(7), Request::RunTask { task: TaskId(7) })).await;
+        let refused = cluster
+            .submit(1, Intent::OfTask { task: TaskId(7), request: Request::RunTask { task: TaskId(7) } })
+            .await;
         assert_eq!(refused, Err(SubmitError::NotLeader { leader: None }));
         clock.set_wrong_by(0);
         assert!(!clocks.is_agreed(), "it jumped once more");

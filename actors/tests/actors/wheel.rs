@@ -184,10 +184,13 @@ fn a_paused_task_does_not_fire_and_a_resumed_one_does() {
         cluster
             .submit(
                 1,
-                Intent::OfTask(
+                Intent::OfTask {
                     task,
-                    Request::PauseTask { task, terms: escapement_domain::tasks::state::PauseTerms::NONE },
-                ),
+                    request: Request::PauseTask {
+                        task,
+                        terms: escapement_domain::tasks::state::PauseTerms::NONE,
+                    },
+                },
             )
             .await
             .expect("node 1 leads")
@@ -196,7 +199,7 @@ fn a_paused_task_does_not_fire_and_a_resumed_one_does() {
         tokio::time::sleep(Duration::from_secs(20)).await;
         assert_eq!(fires(&cluster), 0);
         cluster
-            .submit(1, Intent::OfTask(task, Request::ResumeTask { task }))
+            .submit(1, Intent::OfTask { task, request: Request::ResumeTask { task } })
             .await
             .expect("node 1 leads")
             .outcome

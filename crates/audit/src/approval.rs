@@ -218,7 +218,8 @@ impl RunHistory {
                     self.executions.entry(callee).or_default();
                 }
             }
-            _ if let Some(StartEvent::PreviousRead(_, run, binding)) = event.start_event()
+            _ if let Some(StartEvent::PreviousRead { execution: run, inputs: binding, .. }) =
+                event.start_event()
                 && *run == decision.run =>
             {
                 self.parameters = binding.parameters.as_ref().and_then(Sealed::text).map(str::to_owned);

@@ -242,7 +242,7 @@ impl Archive {
         // An error in the cluster's hash chain is reported when it is read; tenants added after it are shown
         // by number.
         for record in log.walk_from(TenantId::CLUSTER, 1).map_while(Result::ok) {
-            if let Some(ShardFact::Renamed(number, name)) = record.event.shard_fact() {
+            if let Some(ShardFact::Renamed { number, name }) = record.event.shard_fact() {
                 names.insert(*number, name.clone());
             } else if let Event::TenantAdded { number, name } = record.event {
                 names.insert(number, name);

@@ -36,13 +36,13 @@ pub(crate) fn bulk_data(event: &BulkEvent) -> Value {
             }
             data
         }
-        BulkEvent::Advanced(id, outcome, _) => {
+        BulkEvent::Advanced { id, outcome, .. } => {
             let mut refused = Vec::new();
             for (execution, refusal) in &outcome.refused {
                 refused.push(json!({ "execution_id": execution.to_string(), "reason": refusal.to_string() }));
             }
             json!({ "operation_id": id.to_string(), "done": outcome.done.len(), "refused": refused })
         }
-        BulkEvent::Ended(id, reason) => json!({ "operation_id": id.to_string(), "stop_reason": reason }),
+        BulkEvent::Ended { id, reason } => json!({ "operation_id": id.to_string(), "stop_reason": reason }),
     }
 }

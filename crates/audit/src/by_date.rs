@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 
 pub(crate) fn date_data(event: &DateEvent) -> Value {
     let mut data = match event {
-        DateEvent::Planned(_, sequence, answer) => {
+        DateEvent::Planned { sequence, answer, .. } => {
             let (date, deadline) = match answer {
                 Answer::Nothing => (None, None),
-                Answer::Success(date) | Answer::Run(date, ..) => (Some(date), None),
+                Answer::Success(date) | Answer::Run { date, .. } => (Some(date), None),
                 Answer::Due { date, deadline, .. } => (Some(date), *deadline),
             };
             json!({
@@ -29,23 +29,23 @@ pub(crate) fn date_data(event: &DateEvent) -> Value {
             "expected_end": risk.ends_at.to_string(),
             "explanation": risk.explanation,
         }),
-        DateEvent::Recalled(_, successes) => {
+        DateEvent::Recalled { successes, .. } => {
             let entries =
                 successes.iter().map(|(date, it)| (date.to_string(), it.execution.to_string().into()));
             json!({ "successes": Value::Object(entries.collect_tree()) })
         }
-        DateEvent::Continued(_, date, at) | DateEvent::GivenUp(_, date, at, _) => {
+        DateEvent::Continued { date, at, .. } | DateEvent::GivenUp { date, at, .. } => {
             json!({ "business_date": date.to_string(), "scheduled_at": at.to_string() })
         }
-        DateEvent::RerunStarted(_, rerun, entries) => json!({
+        DateEvent::RerunStarted { rerun, entries, .. } => json!({
             "business_date": rerun.date.to_string(),
             "downstream": rerun.is_downstream,
             "tasks": Vec::from_iter(entries.iter().map(|entry| entry.task.to_string())),
         }),
-        DateEvent::Received(_, sequence, (run, step)) => {
+        DateEvent::Received { sequence, wait: (run, step), .. } => {
             json!({ "seq": sequence, "run_id": run.to_string(), "position": step })
         }
-        DateEvent::Offered(sequence, after) => json!({ "seq": sequence, "is_complete": after.is_none() }),
+        DateEvent::Offered { sequence, after } => json!({ "seq": sequence, "is_complete": after.is_none() }),
     };
     event.task().into_iter().for_each(|task| data["task_id"] = task.to_string().into());
     data

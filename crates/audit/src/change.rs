@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 pub(super) fn change_data(event: &ChangeEvent) -> Value {
     match event {
-        ChangeEvent::Replaced(subject, _) => json!({ "kind": subject.kind(), "name": subject.key() }),
-        ChangeEvent::Restored(task, lineage) => {
+        ChangeEvent::Replaced { subject, .. } => json!({ "kind": subject.kind(), "name": subject.key() }),
+        ChangeEvent::Restored { task, lineage } => {
             json!({ "task_id": task.to_string(), "version": lineage.version })
         }
     }
@@ -27,8 +27,8 @@ pub(super) fn exemption_data(task: TaskId, change: &ExemptionChange) -> Value {
 
 pub(super) fn wait_data(note: &WaitNote) -> Value {
     let reason = match note.reason {
-        WaitsFor::Gate(_) | WaitsFor::Impossible(..) => "limit",
-        WaitsFor::Rate(..) | WaitsFor::KeyRate(_) | WaitsFor::Minute(_) => "rate",
+        WaitsFor::Gate(_) | WaitsFor::Impossible { .. } => "limit",
+        WaitsFor::Rate { .. } | WaitsFor::KeyRate(_) | WaitsFor::Minute(_) => "rate",
         WaitsFor::Task(_) | WaitsFor::KeySlot(_) => "max_concurrent",
         WaitsFor::Breaker(_) => "breaker",
         WaitsFor::PausedQueue(_) => "queue_paused",

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 pub(crate) fn shard_data(event: &ShardEvent) -> Value {
     let mut data = match &event.fact {
         ShardFact::Assigned(to) | ShardFact::Relocated(to) | ShardFact::Started(to) => json!({ "to": to }),
-        ShardFact::Renamed(number, name) => json!({ "number": number.0, "name": name }),
+        ShardFact::Renamed { number, name } => json!({ "number": number.0, "name": name }),
         ShardFact::Aborted(reason) | ShardFact::TakenBack(reason) => json!({ "reason": reason }),
         ShardFact::Frozen { number, copied } => json!({ "number": number.0, "copied_seq": copied }),
         ShardFact::Prepared { from, number, begin } => json!({

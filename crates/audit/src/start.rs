@@ -9,13 +9,13 @@ use crate::definition::sealed_text;
 /// The fields of an event, other than the IDs of its task and its execution.
 pub(crate) fn start_data(event: &StartEvent) -> Value {
     match event {
-        StartEvent::Calendar(name, state) => json!({ "calendar": name, "until": state.until.to_string() }),
-        StartEvent::Overridden(_, _, reason) => json!({ "reason": reason }),
-        StartEvent::CatchUp(_, backfill) => json!({ "backfill_id": backfill.to_string() }),
-        StartEvent::BackfillValues(_, backfill, values) => {
+        StartEvent::Calendar { name, state } => json!({ "calendar": name, "until": state.until.to_string() }),
+        StartEvent::Overridden { reason, .. } => json!({ "reason": reason }),
+        StartEvent::CatchUp { backfill, .. } => json!({ "backfill_id": backfill.to_string() }),
+        StartEvent::BackfillValues { backfill, values, .. } => {
             json!({ "backfill_id": backfill.to_string(), "parameters": values.given.as_ref().map(sealed_text) })
         }
-        StartEvent::PreviousRead(_, _, binding) => {
+        StartEvent::PreviousRead { inputs: binding, .. } => {
             json!({ "parameters": binding.parameters.as_ref().map(sealed_text) })
         }
         StartEvent::HoldsApplied(Some(execution)) => json!({ "held_execution_id": execution.to_string() }),
@@ -26,7 +26,7 @@ pub(crate) fn start_data(event: &StartEvent) -> Value {
 /// As [`start_data`], for an event about a leased job.
 pub(crate) fn lease_data(event: &LeaseEvent) -> Value {
     match event {
-        LeaseEvent::HandedBack(worker, error) => json!({ "worker": worker, "error": error }),
+        LeaseEvent::HandedBack { worker, error } => json!({ "worker": worker, "error": error }),
         LeaseEvent::Declined(reason) => json!({ "reason": reason }),
         LeaseEvent::Offered(worker) => json!({ "worker": worker }),
         LeaseEvent::Overran(token) => json!({ "token": token }),

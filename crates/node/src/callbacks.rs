@@ -49,7 +49,7 @@ impl CallbackRouter for NodeCallbacks {
             let request = PeerRequest::Callback { execution, token, message: callback };
             let reply = transport.request(token.node.0, Bytes::from(request.encode()), FORWARD_TIMEOUT).await;
             match Reply::decode(&reply.ok()?).ok() {
-                Some(Reply::Callback(response, applied)) => Some((response, applied)),
+                Some(Reply::Callback { response, applied }) => Some((response, applied)),
                 _ => None,
             }
         })

@@ -147,7 +147,7 @@ impl Leader for LeaderFinder {
 
     fn renew(&self, renewal: Renewal) -> BoxFuture<'static, Result<Renewed, SubmitError>> {
         let evidence = self.divergence.evidence();
-        let to_request = move |renewal| PeerRequest::Renew(renewal, evidence.clone());
+        let to_request = move |renewal| PeerRequest::Renew { renewal, heads: evidence.clone() };
         let divergence = self.divergence.clone();
         let local = |leader: &dyn Leader, renewal| leader.renew(renewal);
         let read = move |reply| match reply {

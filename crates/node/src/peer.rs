@@ -37,7 +37,12 @@ pub(crate) enum PeerRequest {
     /// To the leader: attempts ended.
     Report(Report),
     /// To the leader: a worker's lease renewal, with its node's hash chain heads.
-    Renew(Renewal, Vec<ReportedHead>),
+    Renew {
+        /// The lease renewal.
+        renewal: Renewal,
+        /// The heads of the node's hash chains.
+        heads: Vec<ReportedHead>,
+    },
     /// To any node: blocks of a tenant's event log after a sequence.
     Blocks { tenant: TenantId, after: u64 },
     /// To the node that ran an attempt: its output.
@@ -112,7 +117,12 @@ pub(crate) enum Reply {
     /// To a heartbeat.
     Heartbeat(Result<HeartbeatResponse, SubmitError>),
     /// To a callback: the result, and the node's applied index.
-    Callback(CallbackResponse, u64),
+    Callback {
+        /// The result.
+        response: CallbackResponse,
+        /// The node's applied index.
+        applied: u64,
+    },
     /// The history status.
     History(HistoryStatus),
     /// The disk status.

@@ -117,10 +117,12 @@ impl PeerService for PeerRpcHandler {
                 PeerRequest::Agents { batch, since } => {
                     Reply::Agents { reply: lead.sync_agents(batch).await, since }
                 }
-                PeerRequest::Renew(renewal, evidence) => match find_mismatch(&projections, &evidence) {
-                    Some(found) => Reply::Diverged(found),
-                    None => Reply::Renewed(lead.renew(renewal).await),
-                },
+                PeerRequest::Renew { renewal, heads: evidence } => {
+                    match find_mismatch(&projections, &evidence) {
+                        Some(found) => Reply::Diverged(found),
+                        None => Reply::Renewed(lead.renew(renewal).await),
+                    }
+                }
                 PeerRequest::Blocks { tenant, after } => Reply::Blocks(
                     projections
                         .blocks_after(tenant, after, BLOCK_BYTES_PER_RESPONSE)
@@ -136,9 +138,10 @@ impl PeerService for PeerRpcHandler {
                     let piece = snapshot_piece(&projections, of, piece).map_err(|error| error.to_string());
                     Reply::Base { piece, since }
                 }
-                PeerRequest::Callback { execution, token, message } => {
-                    Reply::Callback(callbacks.handle_callback(execution, token, message), machine.applied())
-                }
+                PeerRequest::Callback { execution, token, message } => Reply::Callback {
+                    response: callbacks.handle_callback(execution, token, message),
+                    applied: machine.applied(),
+                },
                 PeerRequest::History { wanted } => Reply::History(HistoryStatus::here(&projections, wanted)),
                 PeerRequest::Damage { since } => Reply::Damage { warnings: projections.warnings(), since },
                 PeerRequest::Disk { .. } => Reply::Disk(DiskStatus::of(&disk_space)),

@@ -49,7 +49,7 @@ pub(crate) fn refusal(group: &Group, from: NodeId, request: &PeerRequest) -> Opt
     let refusal = match request {
         PeerRequest::Submit(submission) if records_removal_of(from, &submission.intent) => return None,
         PeerRequest::Submit(_) | PeerRequest::Report(_) => Reply::Answer(Err(NOT_MEMBER)),
-        PeerRequest::Renew(..) => Reply::Renewed(Err(NOT_MEMBER)),
+        PeerRequest::Renew { .. } => Reply::Renewed(Err(NOT_MEMBER)),
         PeerRequest::Heartbeat(_) => Reply::Heartbeat(Err(NOT_MEMBER)),
         // A node that was asked to remove itself then removes its host.
         PeerRequest::Agents { batch, .. }

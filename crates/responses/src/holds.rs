@@ -33,7 +33,7 @@ impl TaskHold {
 impl From<Hold> for TaskHold {
     fn from(hold: Hold) -> Self {
         match hold {
-            Hold::Calendar(name, until) => Self {
+            Hold::Calendar { name, until } => Self {
                 reason: "calendar".into(),
                 calendar: Some(name.to_string()),
                 until: Some(until.to_string()),

@@ -83,7 +83,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
                 changed.insert(*task, record.header.log_index);
             }
             event
-                if let Some(StartEvent::Yielded(task, _) | StartEvent::DelayEnded(task, _)) =
+                if let Some(StartEvent::Yielded { task, .. } | StartEvent::DelayEnded { task, .. }) =
                     event.start_event() =>
             {
                 changed.insert(*task, record.header.log_index);
@@ -107,7 +107,7 @@ fn wrong_turns(evidence: &Evidence) -> Vec<String> {
         let Some((task, id)) = models.of(record).zip(record.event.execution()) else { continue };
         let Some(open) = task.open.get(&id) else { continue };
 
-        let yields = |event: &Event| matches!(event.start_event(), Some(StartEvent::Yielded(..)));
+        let yields = |event: &Event| matches!(event.start_event(), Some(StartEvent::Yielded { .. }));
         let is_exclusive = task.rules.overlap != Overlap::Allow;
         let rank = |it: &OpenExecution| {
             (it.has_begun(), it.options.priority.unwrap_or(task.rules.priority), Reverse(it.arrival))

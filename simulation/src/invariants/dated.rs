@@ -114,7 +114,7 @@ impl Witness {
                 run.began = record.header.sequence;
             }
             Event::TaskCompleted { execution, result, .. } => self.read_success(*execution, result.as_ref()),
-            event if let Some(DateEvent::RerunStarted(command, rerun, entries)) = event.date_event() => {
+            event if let Some(DateEvent::RerunStarted { command, rerun, entries }) = event.date_event() => {
                 for entry in entries {
                     self.successes.remove(&(entry.task, rerun.date));
                     self.joined.remove(&(entry.task, rerun.date));
@@ -170,8 +170,8 @@ impl Witness {
             return;
         };
         let is_own = match self.definitions[&task].action.steps()[0].wait() {
-            Some(Wait::Task(awaited, _)) => self.has_succeeded(*awaited, date),
-            Some(Wait::Event(..)) => {
+            Some(Wait::Task { task: awaited, .. }) => self.has_succeeded(*awaited, date),
+            Some(Wait::Event { .. }) => {
                 let text = date.to_string();
                 text_at(result, "/payload/date").as_ref() == Some(&text)
                     && self.events.iter().any(|(sequence, own)| *sequence > began && *own == text)

@@ -130,7 +130,7 @@ impl ExecutionModel {
             && matches!(record.event, Event::TaskStarted { holder: Holder::Cluster { .. }, .. });
         let (next, is_legal) = match &record.event {
             Event::TaskReleased { .. } => (Stage::Queued, before == Stage::Held),
-            event if matches!(event.start_event(), Some(StartEvent::Yielded(..))) => {
+            event if matches!(event.start_event(), Some(StartEvent::Yielded { .. })) => {
                 (Stage::Held, before == Stage::Queued)
             }
             Event::TaskStarted { holder, .. } if holder.lent().is_some() => {

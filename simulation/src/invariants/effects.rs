@@ -60,7 +60,7 @@ pub(super) fn effects(evidence: &Evidence) -> Effects<'_> {
             record.header.command.is_some()
                 && matches!(
                     event.start_event(),
-                    Some(StartEvent::Held(_) | StartEvent::Joined(..) | StartEvent::Overridden(..))
+                    Some(StartEvent::Held(_) | StartEvent::Joined { .. } | StartEvent::Overridden { .. })
                 )
         }
     };
@@ -229,10 +229,10 @@ fn start_may_cause(task: TaskId, call: &StartCall, event: &Event) -> bool {
         (StartCall::Undo { backfills: true, .. }, None) => matches!(event, Event::BackfillStarted { .. }),
         (StartCall::ResumeWithLatest, None) => may_cause(&ClientRequest::Resume(task), event),
         (StartCall::Hold, None) => may_cause(&ClientRequest::Pause(task), event),
-        (StartCall::Run { .. }, Some(StartEvent::Joined(..)))
+        (StartCall::Run { .. }, Some(StartEvent::Joined { .. }))
         | (StartCall::Hold, Some(StartEvent::Held(_))) => true,
-        (StartCall::Run { is_override, .. }, Some(StartEvent::Overridden(..))) => *is_override,
-        (StartCall::Override(requested), Some(StartEvent::Overridden(_, execution, _))) => {
+        (StartCall::Run { is_override, .. }, Some(StartEvent::Overridden { .. })) => *is_override,
+        (StartCall::Override(requested), Some(StartEvent::Overridden { execution, .. })) => {
             requested == execution
         }
         _ => false,
@@ -245,7 +245,7 @@ pub(super) fn settles_job(event: &Event) -> bool {
         Event::TaskScheduled { occurrence, .. } | Event::TaskSkipped { occurrence, .. } => {
             matches!(occurrence, Occurrence::Manual(_))
         }
-        _ => matches!(event.start_event(), Some(StartEvent::Joined(..))),
+        _ => matches!(event.start_event(), Some(StartEvent::Joined { .. })),
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
 
         let Some(job) = jobs.get_mut(&key) else { continue };
         match (&record.event, record.event.lease_event()) {
-            (_, Some((LeaseEvent::HandedBack(worker, _), ..))) => job.tried_by.push(worker),
+            (_, Some((LeaseEvent::HandedBack { worker, .. }, ..))) => job.tried_by.push(worker),
             (_, Some((LeaseEvent::Offered(worker), ..))) => {
                 last_offer = header.command;
                 if !job.is_aside || job.tried_by.contains(&&**worker) {

@@ -291,7 +291,7 @@ impl<'a> Truths<'a> {
         if record.header.origin.is_some() || record.event.shard_fact().is_some() {
             self.moved.insert(tenant);
         }
-        if let Some(DateEvent::RerunStarted(_, rerun, entries)) = record.event.date_event()
+        if let Some(DateEvent::RerunStarted { rerun, entries, .. }) = record.event.date_event()
             && rerun.withdraws(entries)
         {
             for start in &rerun.starts {

@@ -33,7 +33,7 @@ impl OpenWork {
                 self.held_runs.remove(&execution);
                 self.runs.insert(execution);
             }
-            _ if matches!(event.start_event(), Some(StartEvent::Yielded(..))) => {
+            _ if matches!(event.start_event(), Some(StartEvent::Yielded { .. })) => {
                 self.runs.remove(&execution);
                 self.held_runs.insert(execution);
             }

@@ -107,9 +107,9 @@ impl OpenExecution {
                 self.was_tried |= cause.lost_token().is_some();
             }
             _ => match event.start_event() {
-                Some(StartEvent::Yielded(..)) => self.held = true,
-                Some(StartEvent::DelayEnded(..)) => self.options.delay = None,
-                Some(StartEvent::Overridden(.., reason)) => {
+                Some(StartEvent::Yielded { .. }) => self.held = true,
+                Some(StartEvent::DelayEnded { .. }) => self.options.delay = None,
+                Some(StartEvent::Overridden { reason, .. }) => {
                     self.options.override_reason = Some(reason.clone())
                 }
                 _ => {}
@@ -199,7 +199,7 @@ impl TaskModels {
     fn follow_calendars(&mut self, record: &Record) {
         let (name, is_closed) = match (&record.event, record.event.start_event()) {
             (Event::CalendarPut { name, calendar, .. }, _) => (name, calendar.is_enforced()),
-            (_, Some(StartEvent::Calendar(name, state))) => (name, !state.is_open),
+            (_, Some(StartEvent::Calendar { name, state })) => (name, !state.is_open),
             _ => return,
         };
         let key = (record.header.tenant, name.clone());

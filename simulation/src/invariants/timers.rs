@@ -111,7 +111,7 @@ impl<'a> TimerModel<'a> {
             (Event::TaskResumed { task, .. }, _) => {
                 self.resumed.insert(*task, self.evidence.committed_at(record));
             }
-            (_, Some(StartEvent::Calendar(_, state))) if state.is_open => {
+            (_, Some(StartEvent::Calendar { state, .. })) if state.is_open => {
                 self.opened = self.evidence.committed_at(record)
             }
             _ => {}

@@ -137,13 +137,16 @@ async fn work(world: Rc<World>, active_ms: u64) {
     let poll = Poll { every: Span::seconds(1), within: Span::seconds(4), until: None, fail_if: None };
     delivered.options.change(|options| options.poll = Some(Box::new(poll)));
     let expression = Expression::parse("event.payload.date == run.business_date", &["event", "run"]).ok();
-    let paid = Wait::Event(AwaitedEvent { name: EVENT.into(), filter: [].into(), expression }, WITHIN);
+    let paid = Wait::Event {
+        event: AwaitedEvent { name: EVENT.into(), filter: [].into(), expression },
+        within: WITHIN,
+    };
 
     let prices = create(&world, task("prices", due(20), steps(delivered))).await;
     let orders =
         create(&world, with_dates(task("orders", due(25), action(150)), LATE_DAY_START, false)).await;
     let settle = create(&world, join("settle", [prices, orders])).await;
-    let statements = task("statements", due(30), waiting(Wait::Task(settle, WITHIN)));
+    let statements = task("statements", due(30), waiting(Wait::Task { task: settle, within: WITHIN }));
     let statements = create(&world, with_dates(statements, LATE_DAY_START, false)).await;
     let invoices = create(&world, task("invoices", due(30), waiting(paid))).await;
 

@@ -294,7 +294,7 @@ impl World {
         let ledger = self.home(LIMITED_TENANT).ledger.borrow();
         let deletions = ledger.records().windows(2).filter(|pair| match (&pair[0].event, &pair[1].event) {
             (Event::Change(change, _), Event::TaskDeleted { .. }) => {
-                matches!(**change, ChangeEvent::Replaced(Subject::Task(id), _) if id == task)
+                matches!(**change, ChangeEvent::Replaced { subject: Subject::Task(id), .. } if id == task)
             }
             _ => false,
         });

@@ -80,7 +80,15 @@ pub enum Answer {
     },
     /// The business date of a run with waits, the end of each step that waits for a time of day, and what each step that
     /// waits for a task needs. A step that is left out needs a success for the run's date.
-    Run(Day, Vec<(u16, Timestamp)>, #[serde(with = "Since::<26>")] Vec<(u16, AwaitedDate)>),
+    Run {
+        /// The run's business date.
+        date: Day,
+        /// When each step that waits for a time of day ends.
+        times: Vec<(u16, Timestamp)>,
+        /// What each step that waits for a task needs.
+        #[serde(with = "Since::<26>")]
+        awaited: Vec<(u16, AwaitedDate)>,
+    },
 }
 
 /// What a `wait` needs from a date of a task.
@@ -223,9 +231,21 @@ pub enum DateRequest {
     /// Warns of deadlines. Each occurrence is warned of once.
     Warn(Vec<(TenantId, Risk)>),
     /// Adds the successes that a task had before anything depended on its dates.
-    Recall(TaskId, Vec<(Day, StepOutcome)>),
+    Recall {
+        /// The task.
+        task: TaskId,
+        /// The date and the outcome of each success.
+        successes: Vec<(Day, StepOutcome)>,
+    },
     /// Releases the joins and waits for a date, although the task's occurrence at this time has not succeeded.
-    Continue(TaskId, Day, Timestamp),
+    Continue {
+        /// The task.
+        task: TaskId,
+        /// The business date.
+        date: Day,
+        /// The scheduled time of the occurrence.
+        at: Timestamp,
+    },
     /// See [`Rerun`].
     Rerun(Rerun),
     /// Closes an occurrence, so that no rerun, join or chain starts it any more.
@@ -257,34 +277,81 @@ impl From<DateRequest> for Request {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DateEvent {
     /// The question about a task, from the record with this sequence, was answered.
-    Planned(TaskId, u64, Answer),
+    Planned {
+        /// The task.
+        task: TaskId,
+        /// The sequence of the record that raised the question.
+        sequence: u64,
+        /// The answer.
+        answer: Answer,
+    },
     /// See [`Risk`].
     AtRisk(Risk),
     /// See [`DateRequest::Recall`].
-    Recalled(TaskId, Vec<(Day, StepOutcome)>),
+    Recalled {
+        /// The task.
+        task: TaskId,
+        /// The date and the outcome of each success.
+        successes: Vec<(Day, StepOutcome)>,
+    },
     /// See [`DateRequest::Continue`].
-    Continued(TaskId, Day, Timestamp),
-    /// The record's actor started a rerun with this command. The entries are in the order of its starts.
-    RerunStarted(CommandId, Rerun, Vec<RerunEntry>),
+    Continued {
+        /// The task.
+        task: TaskId,
+        /// The business date.
+        date: Day,
+        /// The scheduled time of the occurrence.
+        at: Timestamp,
+    },
+    /// The record's actor started a rerun.
+    RerunStarted {
+        /// The command that started the rerun.
+        command: CommandId,
+        /// The rerun.
+        rerun: Rerun,
+        /// Its entries, in the order of its starts.
+        entries: Vec<RerunEntry>,
+    },
     /// The published event with this sequence is the first that matches a `wait` of a run, at this step.
-    Received(TaskId, u64, (ExecutionId, u16)),
+    Received {
+        /// The task of the waiting run.
+        task: TaskId,
+        /// The sequence of the published event.
+        sequence: u64,
+        /// The run, and the index of its step.
+        wait: (ExecutionId, u16),
+    },
     /// The published event with this sequence was matched against the waits up to this one, or against all.
-    Offered(u64, Option<(ExecutionId, u16)>),
+    Offered {
+        /// The sequence of the published event.
+        sequence: u64,
+        /// The last wait that it was matched against, or `None` after all waits.
+        after: Option<(ExecutionId, u16)>,
+    },
     /// No rerun, join or chain starts the task's resolved occurrence, which has this date and this time.
-    GivenUp(TaskId, Day, Timestamp, Since<26>),
+    GivenUp {
+        /// The task.
+        task: TaskId,
+        /// The business date.
+        date: Day,
+        /// The scheduled time of the occurrence.
+        at: Timestamp,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
 }
 
 impl DateEvent {
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Self::Planned(..) => "BusinessDatePlanned",
+            Self::Planned { .. } => "BusinessDatePlanned",
             Self::AtRisk(_) => "TaskOverdue",
-            Self::Recalled(..) => "SuccessesRecalled",
-            Self::Continued(..) => "DateContinued",
-            Self::RerunStarted(..) => "RerunStarted",
-            Self::Received(..) => "AwaitedEventReceived",
-            Self::GivenUp(..) => "DateGivenUp",
-            Self::Offered(..) => "EventOfferedToWaits",
+            Self::Recalled { .. } => "SuccessesRecalled",
+            Self::Continued { .. } => "DateContinued",
+            Self::RerunStarted { .. } => "RerunStarted",
+            Self::Received { .. } => "AwaitedEventReceived",
+            Self::GivenUp { .. } => "DateGivenUp",
+            Self::Offered { .. } => "EventOfferedToWaits",
         }
     }
 
@@ -292,14 +359,14 @@ impl DateEvent {
     #[must_use]
     pub fn task(&self) -> Option<TaskId> {
         match self {
-            Self::Planned(task, ..)
-            | Self::Recalled(task, _)
-            | Self::Continued(task, ..)
-            | Self::GivenUp(task, ..)
-            | Self::Received(task, ..) => Some(*task),
+            Self::Planned { task, .. }
+            | Self::Recalled { task, .. }
+            | Self::Continued { task, .. }
+            | Self::GivenUp { task, .. }
+            | Self::Received { task, .. } => Some(*task),
             Self::AtRisk(risk) => Some(risk.task),
-            Self::RerunStarted(_, rerun, _) => rerun.starts.first().map(|start| start.task),
-            Self::Offered(..) => None,
+            Self::RerunStarted { rerun, .. } => rerun.starts.first().map(|start| start.task),
+            Self::Offered { .. } => None,
         }
     }
 }

@@ -214,7 +214,12 @@ pub enum BulkStep {
     /// Cancels it, if it still has one of the filter's statuses.
     Cancel(ExecutionId),
     /// Records a refusal.
-    Refuse(ExecutionId, Refusal),
+    Refuse {
+        /// The execution.
+        execution: ExecutionId,
+        /// Why it was refused.
+        refusal: Refusal,
+    },
 }
 
 /// A request about an operation of the client's tenant.
@@ -234,7 +239,12 @@ pub enum BulkRequest {
         next: Option<ExecutionId>,
     },
     /// Stops it for this reason, unless it has ended.
-    Stop(CommandId, Arc<str>),
+    Stop {
+        /// The bulk operation.
+        id: CommandId,
+        /// Why it is stopped.
+        reason: Arc<str>,
+    },
 }
 
 impl From<BulkRequest> for Request {
@@ -250,7 +260,7 @@ impl BulkRequest {
         match self {
             Self::Start(operation) => operation.action == BulkAction::Retry,
             Self::Advance { steps, .. } => steps.iter().any(|step| matches!(step, BulkStep::Retry(_))),
-            Self::Stop(..) => false,
+            Self::Stop { .. } => false,
         }
     }
 }
@@ -272,17 +282,29 @@ pub enum BulkEvent {
     /// A bulk retry or cancellation started.
     Started(Box<BulkOperation>),
     /// A bulk operation applied a batch, and moved its cursor.
-    Advanced(CommandId, BatchOutcome, Option<ExecutionId>),
+    Advanced {
+        /// The bulk operation.
+        id: CommandId,
+        /// The outcome of the batch.
+        outcome: BatchOutcome,
+        /// The new cursor.
+        cursor: Option<ExecutionId>,
+    },
     /// A bulk operation completed, or was stopped for a recorded reason.
-    Ended(CommandId, Option<Arc<str>>),
+    Ended {
+        /// The bulk operation.
+        id: CommandId,
+        /// Why it was stopped, or `None` if it completed.
+        reason: Option<Arc<str>>,
+    },
 }
 
 impl BulkEvent {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Started(_) => "BulkOperationStarted",
-            Self::Advanced(..) => "BulkOperationAdvanced",
-            Self::Ended(..) => "BulkOperationEnded",
+            Self::Advanced { .. } => "BulkOperationAdvanced",
+            Self::Ended { .. } => "BulkOperationEnded",
         }
     }
 

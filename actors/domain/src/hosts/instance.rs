@@ -113,12 +113,29 @@ pub struct LentStarts {
 /// A request about the instances of an agent and their attempts. One that is stale or repeated has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InstanceRequest {
-    /// An instance has sent a request. It has no report if its release is older than format 23.
-    Report(AgentId, Option<InstanceReport>),
+    /// An instance has sent a request.
+    Report {
+        /// The agent.
+        agent: AgentId,
+        /// The instance's report, or `None` if its release is older than format 23.
+        report: Option<InstanceReport>,
+    },
     /// The instance with this identifier is about to start attempts.
-    Accept(AgentId, u64, Vec<AttemptId>),
-    /// Attempts run past their timeout. Each has whether its host has been asked to kill it.
-    Overdue(AgentId, Vec<(AttemptId, bool)>),
+    Accept {
+        /// The agent.
+        agent: AgentId,
+        /// The identifier of the instance.
+        instance: u64,
+        /// The attempts that it is about to start.
+        attempts: Vec<AttemptId>,
+    },
+    /// Attempts run past their timeout.
+    Overdue {
+        /// The agent.
+        agent: AgentId,
+        /// Each attempt, and whether its host has been asked to kill it.
+        attempts: Vec<(AttemptId, bool)>,
+    },
     /// Attempts were not accepted in time.
     Withdraw(Vec<AttemptId>),
     /// An administrator cancels an execution without waiting for its hosts.

@@ -18,7 +18,12 @@ pub(crate) enum Resource {
     /// A place under a limit per key.
     Key(Key),
     /// The turn of a task whose executions do not overlap, or its turn on one host.
-    Turn(TaskId, Option<Arc<str>>),
+    Turn {
+        /// The task.
+        task: TaskId,
+        /// The host, if the turn is on one host.
+        host: Option<Arc<str>>,
+    },
 }
 
 /// An amount of a resource.

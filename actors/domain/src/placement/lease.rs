@@ -26,7 +26,12 @@ const REMEMBERED_WORKERS_MAX: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseEvent {
     /// A worker returned a job without starting it.
-    HandedBack(Arc<str>, Option<Arc<str>>),
+    HandedBack {
+        /// The worker's name.
+        worker: Arc<str>,
+        /// The error that the worker reported, if any.
+        error: Option<Arc<str>>,
+    },
     /// Workers keep handing back a job. It is recorded again for the task only after all such jobs have ended.
     Declined(Arc<str>),
     /// A job that was handed back or set aside is queued early, for a worker that may be able to run it.
@@ -38,7 +43,7 @@ pub enum LeaseEvent {
 impl LeaseEvent {
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Self::HandedBack(..) => "AttemptHandedBack",
+            Self::HandedBack { .. } => "AttemptHandedBack",
             Self::Declined(_) => "TaskDeclined",
             Self::Offered(_) => "TaskOffered",
             Self::Overran(_) => "AttemptOverran",

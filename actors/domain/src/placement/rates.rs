@@ -31,7 +31,12 @@ const RENEWAL_BYTES: usize = 112;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum WindowId {
     Limit(ConcurrencyLimit),
-    Key(Key, Rate),
+    Key {
+        /// The key whose starts are counted.
+        key: Key,
+        /// The rate that limits them.
+        rate: Rate,
+    },
 }
 
 /// One tenant's windows of keys, and the renewals of all its windows.
@@ -93,7 +98,7 @@ impl TenantQueue {
             && let Some(rate) = limits.rate
         {
             self.rates.of_keys.entry((key, rate)).or_insert_with(|| RateWindow::new(rate));
-            self.change_window(WindowId::Key(key, rate), |window| window.count_start(at));
+            self.change_window(WindowId::Key { key, rate }, |window| window.count_start(at));
         }
     }
 
@@ -123,7 +128,7 @@ impl TenantQueue {
                 relist(&mut self.rates.renewals, id, &mut window.renewal, due);
                 self.unsettle();
             }
-            WindowId::Key(key, rate) => {
+            WindowId::Key { key, rate } => {
                 let Some(window) = self.rates.of_keys.get_mut(&(*key, *rate)) else { return };
                 change(window);
                 self.recheck_key(*key, Some(*rate));
@@ -140,7 +145,7 @@ impl TenantQueue {
             let next_sweep = |at: Timestamp| (at.0 / SWEEP_INTERVAL_MS + 1).saturating_mul(SWEEP_INTERVAL_MS);
             window.expiries().next_back().map(next_sweep).map(Timestamp)
         };
-        relist(&mut self.rates.renewals, WindowId::Key(key, rate), &mut window.renewal, due);
+        relist(&mut self.rates.renewals, WindowId::Key { key, rate }, &mut window.renewal, due);
         if due.is_none() {
             self.rates.of_keys.remove(&(key, rate));
         }
@@ -148,7 +153,7 @@ impl TenantQueue {
 
     pub(super) fn change_windows(&mut self, change: impl Fn(&mut RateWindow)) {
         let limits = self.limits.keys().cloned().map(WindowId::Limit);
-        let keys = self.rates.of_keys.keys().map(|(key, rate)| WindowId::Key(*key, *rate));
+        let keys = self.rates.of_keys.keys().map(|(key, rate)| WindowId::Key { key: *key, rate: *rate });
         for id in Vec::from_iter(limits.chain(keys)) {
             self.change_window(id, &change);
         }

@@ -29,7 +29,12 @@ pub enum WaitsFor {
     /// The breaker of the execution's target to close.
     Breaker(Arc<str>),
     /// More than the total capacity of a pool or limit.
-    Impossible(ConcurrencyLimit, u32),
+    Impossible {
+        /// The pool or limit.
+        limit: ConcurrencyLimit,
+        /// The amount that the execution needs.
+        amount: u32,
+    },
     /// A share of a pool, or a place under a limit.
     Gate(ConcurrencyLimit),
     /// The execution's turn, and a free slot.
@@ -37,7 +42,12 @@ pub enum WaitsFor {
     /// A person's approval.
     Approval,
     /// The rate of a limit to admit another attempt.
-    Rate(ConcurrencyLimit, Rate),
+    Rate {
+        /// The limit.
+        limit: ConcurrencyLimit,
+        /// The limit's rate.
+        rate: Rate,
+    },
     /// A free place under the concurrency limit of its key.
     KeySlot(u32),
     /// The rate of its key to admit another attempt.
@@ -69,7 +79,7 @@ impl Queue {
             return Some(WaitsFor::Breaker(target));
         }
         if let Some((gate, amount)) = key.demands.iter().find(|demand| tenant_queue.is_impossible(demand)) {
-            return Some(WaitsFor::Impossible(gate.clone(), *amount));
+            return Some(WaitsFor::Impossible { limit: gate.clone(), amount: *amount });
         }
         // External workers come and go without notice.
         let is_external = matches!(requirement, crate::tasks::scheduling_rules::Requirement::Queue(_));
@@ -96,7 +106,7 @@ impl Queue {
             .get(&gate)
             .and_then(LimitState::binding_rate)
         {
-            Some(rate) => WaitsFor::Rate(gate, rate),
+            Some(rate) => WaitsFor::Rate { limit: gate, rate },
             None => WaitsFor::Gate(gate),
         };
         if tenant_queue.is_full() {

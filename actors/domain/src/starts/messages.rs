@@ -69,7 +69,12 @@ pub enum Hold {
     /// The execution's task is paused with a hold.
     Paused,
     /// This enforced calendar forbids it, at least until this time.
-    Calendar(Arc<str>, Timestamp),
+    Calendar {
+        /// The calendar's name.
+        name: Arc<str>,
+        /// The earliest time at which it may open.
+        until: Timestamp,
+    },
 }
 
 /// What the items of a [`StartRequest::Fire`] are. For a moved occurrence, `due` is the original instant.
@@ -96,13 +101,33 @@ pub enum StartRequest {
         override_reason: Option<Arc<str>>,
     },
     /// As [`Request::RetryExecution`], despite enforced calendars, for this reason.
-    Retry(Box<Reopening>, Arc<str>),
+    Retry {
+        /// The execution to retry.
+        reopening: Box<Reopening>,
+        /// Why the calendars are overridden.
+        reason: Arc<str>,
+    },
     /// As [`Request::RetryRun`], despite enforced calendars, for this reason.
-    RetryRun(Box<RecalledRun>, Arc<str>),
+    RetryRun {
+        /// The run to retry.
+        run: Box<RecalledRun>,
+        /// Why the calendars are overridden.
+        reason: Arc<str>,
+    },
     /// Lets an open execution run despite enforced calendars, for this reason.
-    Override(ExecutionId, Arc<str>),
+    Override {
+        /// The execution.
+        execution: ExecutionId,
+        /// Why the calendars are overridden.
+        reason: Arc<str>,
+    },
     /// As [`Request::PauseTask`], and keeps the task's executions from beginning until it is resumed.
-    Hold(TaskId, PauseTerms),
+    Hold {
+        /// The task.
+        task: TaskId,
+        /// The terms of the pause.
+        terms: PauseTerms,
+    },
     /// Sets the state of an enforced calendar.
     PlanCalendar {
         /// The calendar's tenant.
@@ -208,23 +233,69 @@ pub enum StartEvent {
     /// The pause of a task also holds its executions.
     Held(TaskId),
     /// An enforced calendar opened or closed, or its state was extended.
-    Calendar(Arc<str>, CalendarState),
+    Calendar {
+        /// The calendar's name.
+        name: Arc<str>,
+        /// Its new state.
+        state: CalendarState,
+    },
     /// An execution, and those that it calls, may run despite enforced calendars, for this reason.
-    Overridden(TaskId, ExecutionId, Arc<str>),
+    Overridden {
+        /// The task.
+        task: TaskId,
+        /// The execution.
+        execution: ExecutionId,
+        /// Why the calendars are overridden.
+        reason: Arc<str>,
+    },
     /// The record's actor started a job that was already waiting with the same key, and is one of its requesters.
-    Joined(TaskId, ExecutionId),
+    Joined {
+        /// The task.
+        task: TaskId,
+        /// The waiting job.
+        execution: ExecutionId,
+    },
     /// The delay of a job has passed. It is held until a `TaskReleased`.
-    DelayEnded(TaskId, ExecutionId),
+    DelayEnded {
+        /// The task.
+        task: TaskId,
+        /// The job.
+        execution: ExecutionId,
+    },
     /// A queued execution lets another of its task go first. It is held until a `TaskReleased`.
-    Yielded(TaskId, ExecutionId),
+    Yielded {
+        /// The task.
+        task: TaskId,
+        /// The execution that yields.
+        execution: ExecutionId,
+    },
     /// The backfill that has just started is a catch-up.
-    CatchUp(TaskId, CommandId),
+    CatchUp {
+        /// The task.
+        task: TaskId,
+        /// The backfill.
+        backfill: CommandId,
+    },
     /// A change of holds was applied to this execution, or else to the next part of a large backlog.
     HoldsApplied(Option<ExecutionId>),
     /// The backfill that has just started gives its runs their dates, and any values.
-    BackfillValues(TaskId, CommandId, BackfillValues),
+    BackfillValues {
+        /// The task.
+        task: TaskId,
+        /// The backfill.
+        backfill: CommandId,
+        /// What it gives its runs.
+        values: BackfillValues,
+    },
     /// A run that is about to start got its parameters from the previous result.
-    PreviousRead(TaskId, ExecutionId, Arc<ExecutionInputs>),
+    PreviousRead {
+        /// The task.
+        task: TaskId,
+        /// The run.
+        execution: ExecutionId,
+        /// The inputs that were read.
+        inputs: Arc<ExecutionInputs>,
+    },
 }
 
 impl StartEvent {
@@ -232,28 +303,30 @@ impl StartEvent {
         match self {
             Self::HoldsApplied(_) => "HoldsApplied",
             Self::Held(_) => "TaskHeld",
-            Self::Calendar(_, state) if state.is_open => "CalendarOpened",
-            Self::Calendar(..) => "CalendarClosed",
-            Self::Overridden(..) => "CalendarOverridden",
-            Self::Joined(..) => "TaskStartJoined",
-            Self::DelayEnded(..) => "TaskDelayEnded",
-            Self::Yielded(..) => "TaskYielded",
-            Self::BackfillValues(..) => "BackfillValuesGiven",
-            Self::PreviousRead(..) => "TaskPreviousResultRead",
-            Self::CatchUp(..) => "CatchUpStarted",
+            Self::Calendar { state, .. } if state.is_open => "CalendarOpened",
+            Self::Calendar { .. } => "CalendarClosed",
+            Self::Overridden { .. } => "CalendarOverridden",
+            Self::Joined { .. } => "TaskStartJoined",
+            Self::DelayEnded { .. } => "TaskDelayEnded",
+            Self::Yielded { .. } => "TaskYielded",
+            Self::BackfillValues { .. } => "BackfillValuesGiven",
+            Self::PreviousRead { .. } => "TaskPreviousResultRead",
+            Self::CatchUp { .. } => "CatchUpStarted",
         }
     }
 
     /// The event's task and execution.
     pub(crate) fn subject(&self) -> Option<(TaskId, Option<ExecutionId>)> {
         match *self {
-            Self::Calendar(..) | Self::HoldsApplied(_) => None,
-            Self::Held(task) | Self::CatchUp(task, _) | Self::BackfillValues(task, ..) => Some((task, None)),
-            Self::Overridden(task, execution, _)
-            | Self::Joined(task, execution)
-            | Self::PreviousRead(task, execution, _)
-            | Self::DelayEnded(task, execution)
-            | Self::Yielded(task, execution) => Some((task, Some(execution))),
+            Self::Calendar { .. } | Self::HoldsApplied(_) => None,
+            Self::Held(task) | Self::CatchUp { task, .. } | Self::BackfillValues { task, .. } => {
+                Some((task, None))
+            }
+            Self::Overridden { task, execution, .. }
+            | Self::Joined { task, execution }
+            | Self::PreviousRead { task, execution, .. }
+            | Self::DelayEnded { task, execution }
+            | Self::Yielded { task, execution } => Some((task, Some(execution))),
         }
     }
 }
@@ -284,8 +357,13 @@ pub enum StartRejection {
     )]
     Calendar(Arc<str>, Timestamp),
     /// This execution waits with the same key and other values.
-    #[error("{1} waits with the key `{0}` and other values; cancel it, or use another key")]
-    KeyConflict(Arc<str>, ExecutionId),
+    #[error("{execution} waits with the key `{key}` and other values; cancel it, or use another key")]
+    KeyConflict {
+        /// The key.
+        key: Arc<str>,
+        /// The execution that waits.
+        execution: ExecutionId,
+    },
     /// Two jobs of the request have this key and different values.
     #[error("two jobs of this request have the key `{0}` and different values")]
     RepeatedKey(Arc<str>),

@@ -111,19 +111,18 @@ impl ClusterState {
             | Event::Lease { execution, .. } => is_open(execution),
             Event::Start(event, _) => match &**event {
                 StartEvent::Held(task) => has_task(task),
-                StartEvent::Overridden(_, id, _)
-                | StartEvent::Joined(_, id)
-                | StartEvent::DelayEnded(_, id)
-                | StartEvent::Yielded(_, id)
+                StartEvent::Overridden { execution: id, .. }
+                | StartEvent::Joined { execution: id, .. }
+                | StartEvent::DelayEnded { execution: id, .. }
+                | StartEvent::Yielded { execution: id, .. }
                 | StartEvent::HoldsApplied(Some(id))
-                | StartEvent::PreviousRead(_, id, _) => is_open(id),
-                StartEvent::CatchUp(_, id) | StartEvent::BackfillValues(_, id, _) => {
-                    self.backfills.contains_key(id)
-                }
-                StartEvent::Calendar(..) | StartEvent::HoldsApplied(None) => true,
+                | StartEvent::PreviousRead { execution: id, .. } => is_open(id),
+                StartEvent::CatchUp { backfill: id, .. }
+                | StartEvent::BackfillValues { backfill: id, .. } => self.backfills.contains_key(id),
+                StartEvent::Calendar { .. } | StartEvent::HoldsApplied(None) => true,
             },
-            Event::Change(event, _) if let ChangeEvent::Restored(task, _) = &**event => has_task(task),
-            Event::Date(event, _) if let DateEvent::Received(_, _, (run, _)) = &**event => is_run(run),
+            Event::Change(event, _) if let ChangeEvent::Restored { task, .. } = &**event => has_task(task),
+            Event::Date(event, _) if let DateEvent::Received { wait: (run, _), .. } = &**event => is_run(run),
             Event::Agent(event, _) => self.has_subject_of_agent_event(tenant, event),
             Event::BackfillEnded { backfill, .. } => self.backfills.contains_key(backfill),
             Event::BulkCommitted { bulk, .. }

@@ -46,7 +46,7 @@ impl Entry {
     fn bytes(&self) -> usize {
         let Self { id: _, tenant: _, at: _, digest: _, is_lease: _, response } = self;
         match response {
-            Encoded::Inline(_, _) => ENTRY_BYTES,
+            Encoded::Inline { .. } => ENTRY_BYTES,
             Encoded::Shared(bytes) => ENTRY_BYTES + bytes.len(),
         }
     }
@@ -55,7 +55,12 @@ impl Entry {
 /// An encoded response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Encoded {
-    Inline(u8, [u8; INLINE_BYTES]),
+    Inline {
+        /// How many of the bytes are used.
+        length: u8,
+        /// The encoding, and padding after it.
+        bytes: [u8; INLINE_BYTES],
+    },
     Shared(Arc<[u8]>),
 }
 
@@ -64,12 +69,12 @@ impl Encoded {
         let mut inline = [0; INLINE_BYTES];
         let Some(start) = inline.get_mut(..bytes.len()) else { return Self::Shared(bytes.into()) };
         start.copy_from_slice(bytes);
-        Self::Inline(bytes.len() as u8, inline)
+        Self::Inline { length: bytes.len() as u8, bytes: inline }
     }
 
     fn as_bytes(&self) -> &[u8] {
         match self {
-            Self::Inline(length, bytes) => &bytes[..usize::from(*length)],
+            Self::Inline { length, bytes } => &bytes[..usize::from(*length)],
             Self::Shared(bytes) => bytes,
         }
     }

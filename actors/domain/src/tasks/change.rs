@@ -50,7 +50,14 @@ pub enum Subject {
     /// A task.
     Task(TaskId),
     /// The quarantine of a task's test case, or the exclusion of its run.
-    Exemption(TaskId, Target, Since<24>),
+    Exemption {
+        /// The task.
+        task: TaskId,
+        /// The test case or the run.
+        target: Target,
+        /// The format version that added this variant.
+        since: Since<24>,
+    },
 }
 
 /// The value of a [`Subject`] at one time.
@@ -59,13 +66,28 @@ pub enum Saved {
     /// A calendar.
     Calendar(Arc<Calendar>),
     /// The capacity and the rate of a pool or a limit.
-    Limit(u32, Option<Rate>),
+    Limit {
+        /// The capacity.
+        capacity: u32,
+        /// The rate, if it has one.
+        rate: Option<Rate>,
+    },
     /// The rule and the channels of a notification.
-    Notification(Sealed, Sealed),
+    Notification {
+        /// The rule.
+        rule: Sealed,
+        /// The channels.
+        channels: Sealed,
+    },
     /// An alert rule.
     Alert(Arc<str>),
     /// A hook.
-    Hook(Box<Hook>, HookCredentials),
+    Hook {
+        /// The hook.
+        hook: Box<Hook>,
+        /// Its credentials.
+        credentials: HookCredentials,
+    },
     /// A grant.
     Grant(Grant),
     /// A task.
@@ -73,7 +95,14 @@ pub enum Saved {
     /// A quarantine or an exclusion.
     Exemption(Box<Exemption>, Since<24>),
     /// The capacity and the members of a pool that has any.
-    Pool(u32, Vec<Arc<str>>, Since<25>),
+    Pool {
+        /// The capacity.
+        capacity: u32,
+        /// The names of the members.
+        members: Vec<Arc<str>>,
+        /// The format version that added this variant.
+        since: Since<25>,
+    },
 }
 
 impl Saved {
@@ -81,10 +110,10 @@ impl Saved {
     #[must_use]
     pub fn with_members(self, members: &[Arc<str>]) -> Self {
         match self {
-            Self::Limit(capacity, _) | Self::Pool(capacity, ..) if !members.is_empty() => {
-                Self::Pool(capacity, members.to_vec(), Since)
+            Self::Limit { capacity, .. } | Self::Pool { capacity, .. } if !members.is_empty() => {
+                Self::Pool { capacity, members: members.to_vec(), since: Since }
             }
-            Self::Pool(capacity, ..) => Self::Limit(capacity, None),
+            Self::Pool { capacity, .. } => Self::Limit { capacity, rate: None },
             other => other,
         }
     }
@@ -150,16 +179,26 @@ pub struct Lineage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChangeEvent {
     /// The next event replaces or deletes this value.
-    Replaced(Subject, Saved),
+    Replaced {
+        /// What is replaced or deleted.
+        subject: Subject,
+        /// Its value before the change.
+        before: Saved,
+    },
     /// The task that was just created continues a deleted one.
-    Restored(TaskId, Lineage),
+    Restored {
+        /// The task.
+        task: TaskId,
+        /// What it continues of the deleted task.
+        lineage: Lineage,
+    },
 }
 
 impl ChangeEvent {
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Self::Replaced(..) => "PreviousValueKept",
-            Self::Restored(..) => "TaskRestored",
+            Self::Replaced { .. } => "PreviousValueKept",
+            Self::Restored { .. } => "TaskRestored",
         }
     }
 }
@@ -198,12 +237,13 @@ impl Subject {
             }
             Event::CalendarDeleted { name } => (Self::Calendar(name.clone()), None),
             Event::Placement(PlacementEvent::GatePut { gate, capacity, rate, .. }) => {
-                (Self::Limit(gate.clone()), Some(Saved::Limit(*capacity, *rate)))
+                (Self::Limit(gate.clone()), Some(Saved::Limit { capacity: *capacity, rate: *rate }))
             }
             Event::Placement(PlacementEvent::GateDeleted { gate }) => (Self::Limit(gate.clone()), None),
-            Event::Notification(NotificationEvent::Put { name, rule, channel, .. }) => {
-                (Self::Notification(name.clone()), Some(Saved::Notification(rule.clone(), channel.clone())))
-            }
+            Event::Notification(NotificationEvent::Put { name, rule, channel, .. }) => (
+                Self::Notification(name.clone()),
+                Some(Saved::Notification { rule: rule.clone(), channels: channel.clone() }),
+            ),
             Event::Notification(NotificationEvent::Deleted { name, .. }) => {
                 (Self::Notification(name.clone()), None)
             }
@@ -211,9 +251,10 @@ impl Subject {
                 (Self::Alert(name.clone()), Some(Saved::Alert(rule.clone())))
             }
             Event::Alert(AlertEvent::Deleted { name, .. }) => (Self::Alert(name.clone()), None),
-            Event::Hook(HookEvent::Put { name, hook, credentials, .. }, _) => {
-                (Self::Hook(name.clone()), Some(Saved::Hook(Box::new(hook.clone()), credentials.clone())))
-            }
+            Event::Hook(HookEvent::Put { name, hook, credentials, .. }, _) => (
+                Self::Hook(name.clone()),
+                Some(Saved::Hook { hook: Box::new(hook.clone()), credentials: credentials.clone() }),
+            ),
             Event::Hook(HookEvent::Deleted { name }, _) => (Self::Hook(name.clone()), None),
             Event::Security(SecurityEvent::AccessGranted { name, grant, .. }) => {
                 (Self::Grant(name.clone()), Some(Saved::Grant(grant.clone())))
@@ -222,9 +263,10 @@ impl Subject {
             Event::Security(
                 SecurityEvent::SecretPut { name, .. } | SecurityEvent::SecretDeleted { name, .. },
             ) => (Self::Secret(name.clone()), None),
-            Event::Exemption { change, task, .. } => {
-                (Self::Exemption(*task, change.target().clone(), Since), change.exemption().map(Into::into))
-            }
+            Event::Exemption { change, task, .. } => (
+                Self::Exemption { task: *task, target: change.target().clone(), since: Since },
+                change.exemption().map(Into::into),
+            ),
             _ => return None,
         })
     }
@@ -240,8 +282,8 @@ impl Subject {
             | Event::TaskResumed { task, .. } => Some(Self::Task(*task)),
             Event::PoolMembers { pool, .. } => Some(Self::Limit(ConcurrencyLimit::Pool(pool.clone()))),
             Event::Change(event, _) => match &**event {
-                ChangeEvent::Replaced(subject, _) => Some(subject.clone()),
-                ChangeEvent::Restored(task, _) => Some(Self::Task(*task)),
+                ChangeEvent::Replaced { subject, .. } => Some(subject.clone()),
+                ChangeEvent::Restored { task, .. } => Some(Self::Task(*task)),
             },
             event => Self::set_by(event).map(|(subject, _)| subject),
         }
@@ -260,8 +302,8 @@ impl Subject {
             Self::Grant(_) => "grant",
             Self::Secret(_) => "secret",
             Self::Task(_) => "task",
-            Self::Exemption(_, Target::Case(_), _) => "quarantine",
-            Self::Exemption(..) => "exclusion",
+            Self::Exemption { target: Target::Case(_), .. } => "quarantine",
+            Self::Exemption { .. } => "exclusion",
         }
     }
 
@@ -273,7 +315,7 @@ impl Subject {
             Self::Limit(ConcurrencyLimit::Queue(name)) => format!("queue/{name}"),
             Self::Limit(ConcurrencyLimit::Tenant) => "tenant".into(),
             Self::Task(task) => task.to_string(),
-            Self::Exemption(task, target, _) => format!("{task}/{target}"),
+            Self::Exemption { task, target, .. } => format!("{task}/{target}"),
             Self::Calendar(name)
             | Self::Limit(ConcurrencyLimit::Pool(name))
             | Self::Notification(name)
@@ -301,11 +343,13 @@ impl Subject {
             ("secret", _) => Self::Secret(key.into()),
             ("task", _) => Self::Task(key.parse().ok()?),
             ("quarantine", (task, case)) if !case.is_empty() => {
-                Self::Exemption(task.parse().ok()?, Target::Case(case.into()), Since)
+                Self::Exemption { task: task.parse().ok()?, target: Target::Case(case.into()), since: Since }
             }
-            ("exclusion", (task, run)) => {
-                Self::Exemption(task.parse().ok()?, Target::Run(run.parse().ok()?), Since)
-            }
+            ("exclusion", (task, run)) => Self::Exemption {
+                task: task.parse().ok()?,
+                target: Target::Run(run.parse().ok()?),
+                since: Since,
+            },
             _ => return None,
         })
     }

@@ -18,9 +18,19 @@ const COMPARED_DAYS: i32 = 180;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crossing {
     /// It was due already, and is due again at this time.
-    Repeated(Day, Timestamp),
+    Repeated {
+        /// The business date.
+        date: Day,
+        /// When it is due again.
+        at: Timestamp,
+    },
     /// It was still to come, and now lies on this earlier date.
-    Lost(Day, Day),
+    Lost {
+        /// The date that it had.
+        date: Day,
+        /// The earlier date that it has now.
+        moved: Day,
+    },
 }
 
 impl Timetable {
@@ -125,9 +135,9 @@ impl Timetable {
         let later = new.by_source(clock, now);
         let crossing = |(date, before): (Day, Timestamp)| match *later.get(&date)? {
             after if created_at < before && before <= now && now < after => {
-                Some(Crossing::Repeated(date, after))
+                Some(Crossing::Repeated { date, at: after })
             }
-            after if after <= now && now < before => Some(Crossing::Lost(date, new.date_of(after))),
+            after if after <= now && now < before => Some(Crossing::Lost { date, moved: new.date_of(after) }),
             _ => None,
         };
         self.by_source(clock, now).into_iter().filter_map(crossing).collect()

@@ -328,7 +328,7 @@ impl Step {
             for (index, values) in exclude.iter_mut().enumerate() {
                 fields.entries(&format!("exclude/{index}"), CONSTANT, values);
             }
-            if let Some(crate::workflows::Wait::Event(event, _)) = wait.as_deref_mut() {
+            if let Some(crate::workflows::Wait::Event { event, .. }) = wait.as_deref_mut() {
                 fields.entries("wait/filter", CONSTANT, &mut event.filter);
             }
         });

@@ -103,7 +103,12 @@ pub enum MemoryRequest {
     /// Replaces the settings.
     Configure(MemorySettings),
     /// Records the bytes of a node's memory, or that it is no member.
-    Report(NodeId, Option<u64>),
+    Report {
+        /// The node.
+        node: NodeId,
+        /// The size of its memory, or `None` if it is no member.
+        bytes: Option<u64>,
+    },
     /// Records which accounts have become high, and which no longer are.
     Review,
 }

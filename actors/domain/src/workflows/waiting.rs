@@ -21,11 +21,28 @@ pub enum Wait {
     /// This second of the local day, at or after the run's scheduled time.
     TimeOfDay(u32),
     /// The first matching event since the run began.
-    Event(AwaitedEvent, Span),
+    Event {
+        /// The event that is awaited.
+        event: AwaitedEvent,
+        /// How long the step waits at most.
+        within: Span,
+    },
     /// The work of a task for the run's business date.
-    Task(TaskId, Span),
-    /// The work of a task for the last date before the run's on which it was due. `None` is the run's own task.
-    Previous(Option<TaskId>, Span, Since<26>),
+    Task {
+        /// The task that is awaited.
+        task: TaskId,
+        /// How long the step waits at most.
+        within: Span,
+    },
+    /// The work of a task for the last date before the run's on which it was due.
+    Previous {
+        /// The task that is awaited, or `None` for the run's own task.
+        task: Option<TaskId>,
+        /// How long the step waits at most.
+        within: Span,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
 }
 
 /// The events that end a wait.
@@ -64,8 +81,8 @@ footprint! {
 
 footprint! {
     match Wait, 112 {
-        Self::Duration(_) | Self::TimeOfDay(_) | Self::Task(..) | Self::Previous(..) => [],
-        Self::Event(event, _) => [event],
+        Self::Duration(_) | Self::TimeOfDay(_) | Self::Task { .. } | Self::Previous { .. } => [],
+        Self::Event { event, within: _ } => [event],
     }
 }
 
@@ -79,7 +96,9 @@ impl Wait {
     pub fn within(&self) -> Option<Span> {
         match self {
             Self::Duration(_) | Self::TimeOfDay(_) => None,
-            Self::Event(_, within) | Self::Task(_, within) | Self::Previous(_, within, _) => Some(*within),
+            Self::Event { within, .. } | Self::Task { within, .. } | Self::Previous { within, .. } => {
+                Some(*within)
+            }
         }
     }
 
@@ -87,9 +106,9 @@ impl Wait {
     #[must_use]
     pub fn task(&self) -> Option<TaskId> {
         match self {
-            Self::Task(task, _) => Some(*task),
-            Self::Previous(task, ..) => *task,
-            Self::Duration(_) | Self::TimeOfDay(_) | Self::Event(..) => None,
+            Self::Task { task, .. } => Some(*task),
+            Self::Previous { task, .. } => *task,
+            Self::Duration(_) | Self::TimeOfDay(_) | Self::Event { .. } => None,
         }
     }
 
@@ -102,14 +121,14 @@ impl Wait {
     /// Whether it has `date: previous`.
     #[must_use]
     pub fn is_for_previous_date(&self) -> bool {
-        matches!(self, Self::Previous(..))
+        matches!(self, Self::Previous { .. })
     }
 
     pub(crate) fn needs_date(&self) -> bool {
         match self {
             Self::Duration(_) => false,
-            Self::TimeOfDay(_) | Self::Task(..) | Self::Previous(..) => true,
-            Self::Event(event, _) => {
+            Self::TimeOfDay(_) | Self::Task { .. } | Self::Previous { .. } => true,
+            Self::Event { event, .. } => {
                 event.expression.iter().flat_map(Expression::paths).any(|path| path[0] == "run")
             }
         }
@@ -151,6 +170,6 @@ impl Definition {
 
     /// Whether a step waits for the previous date of its own task, without naming it.
     pub(crate) fn waits_for_itself(&self) -> bool {
-        self.action.steps().iter().any(|step| matches!(step.wait(), Some(Wait::Previous(None, ..))))
+        self.action.steps().iter().any(|step| matches!(step.wait(), Some(Wait::Previous { task: None, .. })))
     }
 }

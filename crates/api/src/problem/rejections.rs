@@ -145,7 +145,7 @@ impl Problem {
         let conflict = |code, title| Self::new(StatusCode::CONFLICT, code, title, detail);
         match rejection {
             StartRejection::Calendar(..) => conflict("calendar_closed", "Calendar closed"),
-            StartRejection::KeyConflict(_, execution) => {
+            StartRejection::KeyConflict { execution, .. } => {
                 Self { execution: Some(Box::new(*execution)), ..conflict("key_conflict", "Key conflict") }
             }
             StartRejection::RepeatedKey(_) => conflict("key_conflict", "Key conflict"),

@@ -57,8 +57,8 @@ impl Proposed {
                 None,
             ),
             Saved::Calendar(calendar) => Self::Calendar((**calendar).clone()),
-            Saved::Limit(capacity, rate) => Self::Limit(*capacity, *rate),
-            Saved::Pool(capacity, ..) => Self::Limit(*capacity, None),
+            Saved::Limit { capacity, rate } => Self::Limit(*capacity, *rate),
+            Saved::Pool { capacity, .. } => Self::Limit(*capacity, None),
             _ => Self::Deleted,
         })
     }

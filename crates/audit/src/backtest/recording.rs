@@ -167,7 +167,7 @@ impl Recording {
         };
         match &record.event {
             Event::Change(event, _)
-                if let ChangeEvent::Replaced(subject, before) = &**event
+                if let ChangeEvent::Replaced { subject, before } = &**event
                     && is_scheduled(subject) =>
             {
                 self.initial.entry(subject.clone()).or_insert_with(|| Some(before.clone()));
@@ -266,17 +266,17 @@ impl Recording {
                     Request::PauseTask { task: paused, terms } if paused == task => Some(terms.clone()),
                     _ => None,
                 });
-                StartRequest::Hold(*task, terms.unwrap_or_default())
+                StartRequest::Hold { task: *task, terms: terms.unwrap_or_default() }
             }
-            StartEvent::BackfillValues(.., values) if values.given.is_some() => {
+            StartEvent::BackfillValues { values, .. } if values.given.is_some() => {
                 return self.omit("parameters of backfills");
             }
             // Under a proposal, the first job may no longer be waiting.
-            StartEvent::Joined(task, id) => {
+            StartEvent::Joined { task, execution: id } => {
                 let Some((_, jobs)) = self.start_of(*id) else { return };
                 StartRequest::Run { task: *task, jobs, override_reason: None }
             }
-            StartEvent::Overridden(task, id, reason) => {
+            StartEvent::Overridden { task, execution: id, reason } => {
                 let Some((position, jobs)) = self.start_of(*id).filter(|it| self.inputs[it.0].0 == at) else {
                     // A call inherits the override of its run.
                     if !self.open.get(id).is_some_and(|open| open.keeps_result && open.opened_at == at) {

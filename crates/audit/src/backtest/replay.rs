@@ -225,7 +225,7 @@ impl<'a> Replay<'a> {
             Input::Set(subject, value) => self.set_or_note(subject, value.as_ref()),
             Input::Request(command, request) => {
                 if let (&(Request::PauseTask { task, .. } | Request::ResumeTask { task }), _)
-                | (_, Some(&StartRequest::Hold(task, _))) = (&**request, request.start_request())
+                | (_, Some(&StartRequest::Hold { task, .. })) = (&**request, request.start_request())
                 {
                     if matches!(self.proposal.get(&Subject::Task(task)), Some(Proposed::Task(_, Some(_)))) {
                         return;

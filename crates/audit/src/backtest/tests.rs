@@ -383,7 +383,7 @@ fn a_setting_that_has_changed_since_has_its_current_value_for_the_whole_time() {
     let mut recording = record(0, &tasks());
     for (_, input) in &mut recording.inputs {
         if let recording::Input::Set(Subject::Limit(_), value) = input {
-            *value = Some(Saved::Limit(2, None));
+            *value = Some(Saved::Limit { capacity: 2, rate: None });
         }
     }
     let backtest = recording.backtest(&proposing(reindex("20 * * * *")), Span::minutes(1));

@@ -292,7 +292,7 @@ impl FireReconciler {
                 timeline.end(at);
                 timeline.define(task, &definition, at, *next, scope);
             }
-            Event::Change(event, _) if let ChangeEvent::Restored(_, lineage) = &**event => {
+            Event::Change(event, _) if let ChangeEvent::Restored { lineage, .. } = &**event => {
                 timeline.restore(lineage, at)
             }
             Event::TaskPaused { terms, .. } => {

@@ -74,7 +74,7 @@ impl Shard {
             .machine
             .read(|state| state.frozen("acme").expect("handed over").to_parts(state.head(number)));
         target.step(epoch, ShardStep::Announce(manifest));
-        (0..).zip(parts).for_each(|(index, part)| target.step(epoch, ShardStep::Stage(index, part)));
+        (0..).zip(parts).for_each(|(index, part)| target.step(epoch, ShardStep::Stage { index, part }));
         target.step(epoch, ShardStep::TakeOver);
         target.step(epoch, ShardStep::Finish);
         self.step(epoch, ShardStep::Confirm);

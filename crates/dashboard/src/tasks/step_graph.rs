@@ -49,12 +49,12 @@ fn summary(visitor: &Visitor, planned: &PlannedStep) -> String {
         _ if let Some(wait) = step.wait() => match wait {
             Wait::Duration(span) => format!("waits {span}"),
             Wait::TimeOfDay(second) => format!("waits until {}", Deadline::TimeOfDay(*second)),
-            Wait::Event(event, _) => format!("waits for {}", event.name),
-            Wait::Task(task, _) => format!("waits for {}", task_name(visitor, *task)),
-            Wait::Previous(Some(task), ..) => {
+            Wait::Event { event, .. } => format!("waits for {}", event.name),
+            Wait::Task { task, .. } => format!("waits for {}", task_name(visitor, *task)),
+            Wait::Previous { task: Some(task), .. } => {
                 format!("waits for the previous date of {}", task_name(visitor, *task))
             }
-            Wait::Previous(None, ..) => "waits for the previous date".into(),
+            Wait::Previous { task: None, .. } => "waits for the previous date".into(),
         },
         _ if let Some(poll) = step.poll() => format!("polls every {}", poll.every),
         StepWork::Approval(_) if has_condition => "approval on a condition".into(),

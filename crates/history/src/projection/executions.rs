@@ -94,7 +94,7 @@ struct Entry {
 impl Entry {
     fn evolve(&mut self, record: &Record) {
         // The record that created it no longer has all of its parameters.
-        if matches!(record.event.start_event(), Some(StartEvent::PreviousRead(..)))
+        if matches!(record.event.start_event(), Some(StartEvent::PreviousRead { .. }))
             || matches!(record.event, Event::ExecutionRedefined { .. })
         {
             self.parameters_record = None;

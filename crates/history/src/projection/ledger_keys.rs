@@ -56,8 +56,9 @@ mod tests {
     #[test]
     fn keys_are_ordered_like_their_bytes() {
         let tasks = [TaskId(0), TaskId(256), TaskId(u128::MAX)];
-        let keys =
-            tasks.into_iter().flat_map(|it| [Key::Task(it), Key::Block(0, it), Key::Deleted(u32::MAX, it)]);
+        let keys = tasks.into_iter().flat_map(|it| {
+            [Key::Task(it), Key::Block { period: 0, task: it }, Key::Deleted { period: u32::MAX, task: it }]
+        });
         let keys = Vec::from_iter(keys.chain([Key::Folded, Key::Calendars]));
         let mut all = Vec::new();
         for tenant in [TenantId(0), TenantId(u32::MAX)] {

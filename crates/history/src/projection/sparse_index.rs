@@ -68,10 +68,10 @@ impl Mark {
             (Event::TaskResumed { task, .. }, _) | (_, Some(StartEvent::Held(task))) => {
                 Some(Self::Hold(Subject::Task(*task)))
             }
-            (Event::CalendarPut { name, .. }, _) | (_, Some(StartEvent::Calendar(name, _))) => {
+            (Event::CalendarPut { name, .. }, _) | (_, Some(StartEvent::Calendar { name, .. })) => {
                 Some(Self::Hold(Subject::Calendar(name.clone())))
             }
-            (_, Some(StartEvent::Overridden(_, execution, _))) => Some(Self::Override(*execution)),
+            (_, Some(StartEvent::Overridden { execution, .. })) => Some(Self::Override(*execution)),
             _ => None,
         };
         let Some(subject) = Subject::changed_by(record) else { return Vec::from_iter(hold) };

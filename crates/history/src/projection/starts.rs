@@ -61,18 +61,18 @@ impl ExecutionRow {
 
     pub(super) fn evolve_start(&mut self, event: &StartEvent, header: &RecordHeader) {
         match event {
-            StartEvent::Joined(..) => {
+            StartEvent::Joined { .. } => {
                 // A retry replaces `requested_by`, and keeps the binding.
                 let first = self.requested_by.clone();
                 self.binding_mut().requesters.extend(first.into_iter().chain([header.actor.clone()]));
             }
-            StartEvent::PreviousRead(_, _, read) => {
+            StartEvent::PreviousRead { inputs: read, .. } => {
                 let binding = self.binding_mut();
                 binding.parameters.clone_from(&read.parameters);
                 binding.title.clone_from(&read.title);
                 binding.options.change(|options| options.awaits_watermarks = false);
             }
-            StartEvent::Overridden(_, _, reason) => {
+            StartEvent::Overridden { reason, .. } => {
                 self.binding_mut().options.change(|options| options.override_reason = Some(reason.clone()));
             }
             _ => {}
@@ -100,7 +100,7 @@ impl ExecutionRow {
     }
 
     pub(super) fn evolve_lease(&mut self, event: &LeaseEvent) {
-        if let LeaseEvent::HandedBack(_, Some(error)) = event
+        if let LeaseEvent::HandedBack { error: Some(error), .. } = event
             && let Some(attempt) = self.running()
         {
             attempt.error = Some(error.clone().into());

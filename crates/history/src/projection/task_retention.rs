@@ -95,7 +95,9 @@ impl Projections {
 
         let definition = records.iter().find_map(|record| match &record.event {
             Event::TaskCreated { definition, .. } | Event::TaskUpdated { definition, .. } => Some(definition),
-            Event::Change(change, _) if let ChangeEvent::Replaced(_, Saved::Task(saved)) = &**change => {
+            Event::Change(change, _)
+                if let ChangeEvent::Replaced { before: Saved::Task(saved), .. } = &**change =>
+            {
                 Some(&saved.definition)
             }
             _ => None,

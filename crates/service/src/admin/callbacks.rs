@@ -81,10 +81,10 @@ impl<'a> CallbackService<'a> {
         let caller = target(status.tenant, correlation_id);
         let task = status.task;
         let token = token.fencing;
-        let intent = Intent::OfTask(
+        let intent = Intent::OfTask {
             task,
-            Request::ReportProgress { execution, token, percent, message, of_node: true },
-        );
+            request: Request::ReportProgress { execution, token, percent, message, of_node: true },
+        };
         let committed = self.execute(&caller, intent).await?;
         Ok((self.task_service().recorded_execution(&caller, committed.index, execution).await?, caller))
     }
@@ -141,7 +141,8 @@ impl<'a> CallbackService<'a> {
                 // An external caller cannot complete a node's attempt, so this is refused, and the refusal is
                 // logged.
                 let token = token.fencing;
-                let intent = Intent::OfTask(task, Request::CompleteAttempt { execution, token, outcome });
+                let intent =
+                    Intent::OfTask { task, request: Request::CompleteAttempt { execution, token, outcome } };
                 self.execute(&target(tenant, correlation_id), intent).await?;
                 return Err(Rejection::StaleLease.into());
             }

@@ -31,7 +31,7 @@ impl Service {
                         | Request::Timer(TimerRequest::Set { .. } | TimerRequest::Change { .. }, _)
                 )
             }
-            Intent::Backfill { .. } | Intent::OfTask(..) => false,
+            Intent::Backfill { .. } | Intent::OfTask { .. } => false,
         };
         if adds { self.check_stored_bytes(caller) } else { Ok(()) }
     }
@@ -59,7 +59,7 @@ impl Service {
             let tenant = replica.tenant_number(&client.tenant)?;
             let pressure = replica.full_account(Some(tenant))?;
             let rejection = match intent {
-                Intent::Shared(request) | Intent::OfTask(_, request) => {
+                Intent::Shared(request) | Intent::OfTask { request, .. } => {
                     replica.check_memory(tenant, request).err()?
                 }
                 Intent::UpdateTask { .. } | Intent::ChangeTasks(_) => return None,

@@ -45,7 +45,7 @@ impl FormCommands {
 /// Adds the command's number to the key of a form. Any other key stays as it is.
 pub(crate) fn number_key(idempotency: &mut Option<Idempotency>, intent: &Intent) {
     let Ok(form) = FORM.try_with(Arc::clone) else { return };
-    let task = if let Intent::OfTask(task, _) = intent { Some(*task) } else { None };
+    let task = if let Intent::OfTask { task, .. } = intent { Some(*task) } else { None };
     let mut counts = form.counts.lock();
     let number = counts.entry(task).or_default();
 

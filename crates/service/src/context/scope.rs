@@ -247,7 +247,7 @@ impl<'a> ScopedNames<'a> {
                 DateEvent::AtRisk(risk) => {
                     risk.explanation = risk_for_reader(&risk.explanation, &is_visible).into();
                 }
-                DateEvent::RerunStarted(_, _, entries) => {
+                DateEvent::RerunStarted { entries, .. } => {
                     entries.retain(|entry| self.service.reaches_task(self.caller, entry.task));
                 }
                 _ => return None,

@@ -39,11 +39,11 @@ impl TaskService<'_> {
         let mut crossings = before.crossings(&after, new.business_clock(), task.created_at, self.now());
         let others = crossings.split_off(crossings.len().min(NAMED_MAX)).len();
         let warning = |crossing| match crossing {
-            Crossing::Repeated(date, at) => format!(
+            Crossing::Repeated { date, at } => format!(
                 "the occurrence of {date} was already due, and the new `business_days` make it due again; to run it only once, use \
                  `task skip --at {at}`"
             ),
-            Crossing::Lost(date, moved) => format!(
+            Crossing::Lost { date, moved } => format!(
                 "the new `business_days` move the occurrence of {date} into the past, so it will not run; use `task run --date {moved}`"
             ),
         };

@@ -46,7 +46,8 @@ impl PauseEffect {
 
 /// What keeps the executions of a task from beginning.
 fn hold_of(task: &Task, replica: &ClusterState) -> Option<Hold> {
-    let frozen = || replica.closed_calendar(task).map(|(name, until)| Hold::Calendar(name.clone(), until));
+    let frozen =
+        || replica.closed_calendar(task).map(|(name, until)| Hold::Calendar { name: name.clone(), until });
     replica.is_held(task).then_some(Hold::Paused).or_else(frozen)
 }
 
@@ -62,7 +63,12 @@ impl<'a> TaskService<'a> {
         id: TaskId,
         terms: PauseTerms,
     ) -> Result<TaskView, ServiceError> {
-        self.operate(caller, id, Intent::OfTask(id, StartRequest::Hold(id, terms).into())).await?;
+        self.operate(
+            caller,
+            id,
+            Intent::OfTask { task: id, request: StartRequest::Hold { task: id, terms }.into() },
+        )
+        .await?;
         self.paused_view(caller, id).await
     }
 

@@ -183,7 +183,7 @@ impl<'a> TaskService<'a> {
         let committed = match repetition {
             // The date may be done by an earlier try of this request, whose response is then repeated.
             Some(error) => self.refuse(caller, vec![error]).await?,
-            None => self.execute(caller, Intent::OfTask(task, request)).await?,
+            None => self.execute(caller, Intent::OfTask { task, request }).await?,
         };
 
         let unexpected = || ServiceError::internal("unexpected response to a run command");

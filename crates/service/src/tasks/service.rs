@@ -99,13 +99,20 @@ impl<'a> TaskService<'a> {
                 self.execute_with_key(
                     caller,
                     None,
-                    Intent::OfTask(id, Request::PauseTask { task: id, terms: PauseTerms::NONE }),
+                    Intent::OfTask {
+                        task: id,
+                        request: Request::PauseTask { task: id, terms: PauseTerms::NONE },
+                    },
                 )
                 .await?;
             }
             (Some(RequestedState::Active), TaskState::Paused) => {
-                self.execute_with_key(caller, None, Intent::OfTask(id, Request::ResumeTask { task: id }))
-                    .await?;
+                self.execute_with_key(
+                    caller,
+                    None,
+                    Intent::OfTask { task: id, request: Request::ResumeTask { task: id } },
+                )
+                .await?;
             }
             _ => {}
         }
@@ -134,7 +141,7 @@ impl<'a> TaskService<'a> {
         id: TaskId,
         expected_version: Option<u32>,
     ) -> Result<(), ServiceError> {
-        let intent = Intent::OfTask(id, Request::DeleteTask { task: id, expected_version });
+        let intent = Intent::OfTask { task: id, request: Request::DeleteTask { task: id, expected_version } };
         match self.require_task(caller, id).await {
             Ok(task) => caller.may_change_task(&task)?,
             // A delete repeated with the same key gets its original response, although the task is gone by
@@ -160,7 +167,12 @@ impl<'a> TaskService<'a> {
         id: TaskId,
         terms: PauseTerms,
     ) -> Result<TaskView, ServiceError> {
-        self.operate(caller, id, Intent::OfTask(id, Request::PauseTask { task: id, terms })).await?;
+        self.operate(
+            caller,
+            id,
+            Intent::OfTask { task: id, request: Request::PauseTask { task: id, terms } },
+        )
+        .await?;
         self.paused_view(caller, id).await
     }
 
@@ -180,7 +192,8 @@ impl<'a> TaskService<'a> {
     pub async fn resume_task(self, caller: &Caller, id: TaskId) -> Result<TaskView, ServiceError> {
         // They may begin as soon as it is resumed.
         let older = self.older_jobs(&self.require_task(caller, id).await?).len();
-        self.operate(caller, id, Intent::OfTask(id, Request::ResumeTask { task: id })).await?;
+        self.operate(caller, id, Intent::OfTask { task: id, request: Request::ResumeTask { task: id } })
+            .await?;
         Ok(TaskView {
             warnings: Vec::from_iter(older_version_warning(older)),
             ..self.view(caller, id).await?

@@ -232,7 +232,7 @@ fn hold_on(open: &Execution, replica: &ClusterState) -> Option<Hold> {
 
 fn parked(open: &Execution, replica: &ClusterState) -> Option<(&'static str, String)> {
     Some(match hold_on(open, replica)? {
-        Hold::Calendar(name, until) => ("calendar", frozen(&name, until)),
+        Hold::Calendar { name, until } => ("calendar", frozen(&name, until)),
         _ => ("held", HELD.into()),
     })
 }
@@ -272,7 +272,7 @@ pub(crate) fn behind_stalled_run(open: &Execution, replica: &ClusterState) -> Op
     };
     let is_own = replica.execution(part)?.task == task.id;
     let (state, remedy) = match hold {
-        Hold::Calendar(name, until) => {
+        Hold::Calendar { name, until } => {
             (frozen(&name, until), format!("use `execution override-calendar {part} --reason REASON`"))
         }
         _ => (HELD.to_owned(), format!("resume the {}task", if is_own { "" } else { "called " })),
@@ -389,7 +389,7 @@ pub(crate) fn queued(open: &Execution, replica: &ClusterState) -> (&'static str,
         Some(WaitsFor::KeyRate(rate)) => {
             ("per_key", format!("queued: its key has reached its rate (per_key.rate: {rate})"))
         }
-        Some(WaitsFor::Rate(gate, rate)) => {
+        Some(WaitsFor::Rate { limit: gate, rate }) => {
             let (reason, name) = gate_name(&gate);
             (reason, format!("waiting for {name} (rate: {rate})"))
         }
@@ -403,7 +403,7 @@ pub(crate) fn queued(open: &Execution, replica: &ClusterState) -> (&'static str,
             let detail = format!("waiting for `{target}`: its circuit breaker is open or half-open");
             ("breaker", detail)
         }
-        Some(WaitsFor::Impossible(gate, amount)) => {
+        Some(WaitsFor::Impossible { limit: gate, amount }) => {
             let (reason, name) = gate_name(&gate);
             (reason, format!("waiting for {amount} of {name}, which exceeds the total capacity"))
         }

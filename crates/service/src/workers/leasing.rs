@@ -309,7 +309,7 @@ impl<'a> WorkerService<'a> {
         failure: Failure,
     ) -> Result<(), ServiceError> {
         let outcome = AttemptOutcome::Failed(failure);
-        let intent = Intent::OfTask(task, Request::CompleteAttempt { execution, token, outcome });
+        let intent = Intent::OfTask { task, request: Request::CompleteAttempt { execution, token, outcome } };
         match self.execute_with_key(caller, None, intent).await {
             // It ended in another way meanwhile.
             Ok(_) | Err(ServiceError::Rejected(Rejection::StaleLease)) => Ok(()),
@@ -356,10 +356,10 @@ impl<'a> WorkerService<'a> {
         caller.may(Permission::Work)?;
         let task = self.held_task(caller, execution).await?;
         let ProgressReport { percent, message } = report;
-        let intent = Intent::OfTask(
+        let intent = Intent::OfTask {
             task,
-            Request::ReportProgress { execution, token, percent, message, of_node: false },
-        );
+            request: Request::ReportProgress { execution, token, percent, message, of_node: false },
+        };
         self.submit_for_execution(caller, execution, intent).await
     }
 
@@ -430,7 +430,7 @@ impl<'a> WorkerService<'a> {
                 )
             }
         };
-        self.submit_for_execution(caller, execution, Intent::OfTask(task, request)).await
+        self.submit_for_execution(caller, execution, Intent::OfTask { task, request }).await
     }
 
     pub(super) async fn submit_for_execution(

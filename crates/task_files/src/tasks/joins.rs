@@ -192,7 +192,7 @@ pub fn date_errors(
     }
 
     for step in definition.action.steps() {
-        if let Some(Wait::Previous(task, ..)) = step.wait() {
+        if let Some(Wait::Previous { task, .. }) = step.wait() {
             let detail = obstacle_to_previous(definition, task.filter(|task| Some(*task) != id), find);
             let pointer = format!("/action/steps/{}/wait/date", step.name);
             errors.extend(detail.map(|detail| ValidationError { pointer, detail }));

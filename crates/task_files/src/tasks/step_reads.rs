@@ -50,7 +50,7 @@ pub(super) fn of(step: &Step) -> Vec<Read> {
         reads.extend(all.map(|(path, compared)| Read { source, field: field.into(), path, compared }));
     };
     add(Source::Expression, "if", step.options.expression.as_ref());
-    if let Some(Wait::Event(event, _)) = step.wait() {
+    if let Some(Wait::Event { event, .. }) = step.wait() {
         add(Source::Waiting, "wait", event.expression.as_ref());
     }
     if let Some(poll) = step.poll() {

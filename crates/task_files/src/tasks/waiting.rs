@@ -85,11 +85,11 @@ impl From<&Wait> for StepWait {
         match wait {
             Wait::Duration(span) => Self { duration: Some(span.to_string()), ..base },
             Wait::TimeOfDay(second) => Self { until: Some(Deadline::TimeOfDay(*second).to_string()), ..base },
-            Wait::Task(task, _) => Self { task: Some(task.to_string()), ..base },
-            Wait::Previous(task, ..) => {
+            Wait::Task { task, .. } => Self { task: Some(task.to_string()), ..base },
+            Wait::Previous { task, .. } => {
                 Self { task: task.map(|task| task.to_string()), date: Some(PREVIOUS.into()), ..base }
             }
-            Wait::Event(event, _) => Self {
+            Wait::Event { event, .. } => Self {
                 event: Some(event.name.clone()),
                 filter: event
                     .filter
@@ -175,17 +175,17 @@ pub(super) fn read_wait(
             let other = task.filter(|task| own_name.is_none() || task.node.string().as_deref() != own_name);
             let found = other.map_or(Some(None), |task| resolve(&task, errors).map(Some));
             let within = within(&mut fields, errors);
-            date.and(found).zip(within).map(|(task, within)| Wait::Previous(task, within, Since))
+            date.and(found).zip(within).map(|(task, within)| Wait::Previous { task, within, since: Since })
         }
         [Some(duration), None, None, None] => span(&duration, errors).map(Wait::Duration),
         [None, Some(until), None, None] => dates::time_of_day(&until, errors).map(Wait::TimeOfDay),
         [None, None, Some(name), None] => {
             let event = read_event(&name, &mut fields, errors);
-            event.zip(within(&mut fields, errors)).map(|(event, within)| Wait::Event(event, within))
+            event.zip(within(&mut fields, errors)).map(|(event, within)| Wait::Event { event, within })
         }
         [None, None, None, Some(task)] => {
             let found = resolve(&task, errors);
-            found.zip(within(&mut fields, errors)).map(|(task, within)| Wait::Task(task, within))
+            found.zip(within(&mut fields, errors)).map(|(task, within)| Wait::Task { task, within })
         }
         _ => {
             errors.add(&field.pointer, KINDS);

@@ -33,7 +33,7 @@ impl Witness<'_> {
     /// Checks an execution that has succeeded, if it is a wait.
     pub(super) fn check_wait(&mut self, step: ExecutionId) {
         let Some(run) = self.first_steps.get(&step).and_then(|run| self.runs.get(run)) else { return };
-        let Some(&Wait::Task(task, ..)) = self.definitions[&run.task].action.steps()[0].wait() else {
+        let Some(&Wait::Task { task, .. }) = self.definitions[&run.task].action.steps()[0].wait() else {
             return;
         };
         let date = run.role.dates.business;

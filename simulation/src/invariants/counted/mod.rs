@@ -206,11 +206,14 @@ impl Witness<'_> {
             | Event::TaskCancelled { execution, .. }
             | Event::TaskLost { execution, .. } => self.end(*execution, Progress::Failed),
             Event::Resolved { task, at, .. } => self.read_resolution(*task, *at),
-            event if let Some(StartEvent::PreviousRead(_, execution, binding)) = event.start_event() => {
+            event
+                if let Some(StartEvent::PreviousRead { execution, inputs: binding, .. }) =
+                    event.start_event() =>
+            {
                 self.check_watermark(*execution, binding);
             }
             event
-                if let Some(DateEvent::RerunStarted(command, rerun, entries)) = event.date_event()
+                if let Some(DateEvent::RerunStarted { command, rerun, entries }) = event.date_event()
                     && let Some(order) = order =>
             {
                 self.commands.insert(*command, (order, now));

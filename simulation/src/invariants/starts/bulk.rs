@@ -36,7 +36,7 @@ impl BulkChecker {
     pub(super) fn read(&mut self, record: &Record) -> Checked {
         match BulkEvent::of(&record.event) {
             Some(BulkEvent::Started(operation)) => self.start(record, operation),
-            Some(BulkEvent::Advanced(id, outcome, _)) => {
+            Some(BulkEvent::Advanced { id, outcome, .. }) => {
                 let running =
                     self.running.iter_mut().find(|it| it.id == *id && it.requester == record.header.actor);
                 let running =
@@ -59,7 +59,7 @@ impl BulkChecker {
                     })?;
                 }
             }
-            Some(BulkEvent::Ended(id, _)) => {
+            Some(BulkEvent::Ended { id, .. }) => {
                 let owed =
                     self.running.iter().find(|it| it.id == *id).and_then(|it| it.owed.first().copied());
                 self.running.retain(|it| it.id != *id);

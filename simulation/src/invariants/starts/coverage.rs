@@ -74,9 +74,9 @@ fn case_of(models: &TaskModels, record: &Record) -> Option<Case> {
         Event::RunHeld { .. } => Case::HeldRun,
         Event::ExecutionRedefined { .. } => Case::Redefinition,
         event => match event.start_event()? {
-            StartEvent::Joined(..) => Case::Join,
-            StartEvent::DelayEnded(..) => Case::Delay,
-            StartEvent::Yielded(..) => Case::Yield,
+            StartEvent::Joined { .. } => Case::Join,
+            StartEvent::DelayEnded { .. } => Case::Delay,
+            StartEvent::Yielded { .. } => Case::Yield,
             _ => return None,
         },
     })

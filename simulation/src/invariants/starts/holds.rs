@@ -47,7 +47,7 @@ impl HoldChecker {
                 self.overridden.extend(inherits.then_some(*execution));
             }
             // *acknowledged* checks that a client's override was requested.
-            event if let Some(StartEvent::Overridden(_, id, _)) = event.start_event() => {
+            event if let Some(StartEvent::Overridden { execution: id, .. }) = event.start_event() => {
                 let is_new = self.overridden.insert(*id);
                 ensure(!is_new || record.header.command.is_some(), "enforced", || {
                     format!("nobody gave {id} an override")

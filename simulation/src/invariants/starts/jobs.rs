@@ -141,7 +141,7 @@ impl JobChecker {
                 let is_shared = key_of(id).is_some() && others.any(|(other, _)| key_of(*other) == key_of(id));
                 ensure(!is_shared, "job-key", || format!("{id} runs while another job has its key"))?;
             }
-            event if matches!(event.start_event(), Some(StartEvent::DelayEnded(..))) => {
+            event if matches!(event.start_event(), Some(StartEvent::DelayEnded { .. })) => {
                 let is_on_time =
                     until.is_some_and(|until| !evidence.is_late(record, evidence.world_time(until)));
                 ensure(is_on_time, "job-delay", || format!("{id} was due at {until:?}"))?;

@@ -163,7 +163,7 @@ impl Load {
                 };
                 run.recorded = parameter(binding.as_deref(), "since");
             }
-            _ if let Some(StartEvent::PreviousRead(_, _, binding)) = event.start_event() => {
+            _ if let Some(StartEvent::PreviousRead { inputs: binding, .. }) = event.start_event() => {
                 run.recorded = parameter(Some(binding), "since");
             }
             Event::TaskStarted { .. } => {

@@ -26,11 +26,11 @@ impl QuarantineChecker {
                 replaced == expected
             }
             Event::Change(change, _) => match &**change {
-                ChangeEvent::Replaced(_, Saved::Exemption(before, _)) => {
+                ChangeEvent::Replaced { before: Saved::Exemption(before, _), .. } => {
                     self.replaced = Some(Exemption::clone(before));
                     true
                 }
-                ChangeEvent::Replaced(Subject::Task(task), Saved::Task(saved)) => {
+                ChangeEvent::Replaced { subject: Subject::Task(task), before: Saved::Task(saved) } => {
                     self.set.iter().all(|(id, it)| id != task || saved.lineage.exemptions.all().contains(it))
                 }
                 _ => true,

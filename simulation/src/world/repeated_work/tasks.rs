@@ -80,7 +80,8 @@ impl Tasks {
         let print = create(world, task("print", Trigger::Manual, action(200))).await;
         let printing = Step::new("print", StepWork::Call(Call::new(print, BTreeMap::new()), Since));
         create(world, task("report", after(sales), steps(printing))).await;
-        let statements = task("statements", due(7), waiting(Wait::Task(sales, Span::seconds(3))));
+        let statements =
+            task("statements", due(7), waiting(Wait::Task { task: sales, within: Span::seconds(3) }));
         let statements = create(world, statements).await;
         let close = create(world, close(world.context.wall().plus(Span::minutes(30)), closed)).await;
 

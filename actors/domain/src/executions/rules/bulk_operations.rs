@@ -45,13 +45,13 @@ impl ClusterState {
                 };
                 self.bulk_operations.push((tenant, Arc::new(operation)));
             }
-            BulkEvent::Advanced(id, outcome, cursor) => {
+            BulkEvent::Advanced { id, outcome, cursor } => {
                 let Some(position) = self.running_position(tenant, *id) else { return };
                 let operation = Arc::make_mut(&mut self.bulk_operations[position].1);
                 operation.cursor = *cursor;
                 count_batch(operation, outcome, header.sequence);
             }
-            BulkEvent::Ended(id, reason) => {
+            BulkEvent::Ended { id, reason } => {
                 let Some(position) = self.running_position(tenant, *id) else { return };
                 let all = &mut self.bulk_operations;
                 let (_, mut operation) = all.remove(position);
@@ -109,9 +109,12 @@ impl ApplyContext<'_> {
                 }
                 self.apply_batch(&operation, steps, *next)?;
             }
-            BulkRequest::Stop(id, reason) => {
+            BulkRequest::Stop { id, reason } => {
                 if self.replica.running_position(tenant, *id).is_some() {
-                    self.record_bulk_event(tenant, BulkEvent::Ended(*id, Some(reason.clone())));
+                    self.record_bulk_event(
+                        tenant,
+                        BulkEvent::Ended { id: *id, reason: Some(reason.clone()) },
+                    );
                 }
             }
         }
@@ -157,7 +160,7 @@ impl ApplyContext<'_> {
                     }
                     (*execution, self.cancel(*execution).map_err(Refusal::Rejected))
                 }
-                BulkStep::Refuse(execution, refusal) => (*execution, Err(refusal.clone())),
+                BulkStep::Refuse { execution, refusal } => (*execution, Err(refusal.clone())),
             };
             match result {
                 Ok(_) => outcome.done.push(execution),
@@ -165,9 +168,9 @@ impl ApplyContext<'_> {
             }
         }
 
-        self.record_bulk_event(self.tenant, BulkEvent::Advanced(operation.id, outcome, next));
+        self.record_bulk_event(self.tenant, BulkEvent::Advanced { id: operation.id, outcome, cursor: next });
         if next.is_none() || Bug::TruncatedBulkOperation.is_planted() {
-            self.record_bulk_event(self.tenant, BulkEvent::Ended(operation.id, None));
+            self.record_bulk_event(self.tenant, BulkEvent::Ended { id: operation.id, reason: None });
         }
         Ok(())
     }
@@ -176,7 +179,10 @@ impl ApplyContext<'_> {
     pub(crate) fn stop_bulk_operations(&mut self, only: Option<TenantId>, reason: &str) {
         for (tenant, operation) in (*self.replica.bulk_operations).clone() {
             if operation.end.is_none() && only.is_none_or(|only| only == tenant) {
-                self.record_bulk_event(tenant, BulkEvent::Ended(operation.id, Some(reason.into())));
+                self.record_bulk_event(
+                    tenant,
+                    BulkEvent::Ended { id: operation.id, reason: Some(reason.into()) },
+                );
             }
         }
     }

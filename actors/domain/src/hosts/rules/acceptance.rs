@@ -116,7 +116,7 @@ impl ApplyContext<'_> {
         let within_limit =
             |count| check_limit("attempts in one command", count, AGENT_CHANGES_PER_COMMAND_MAX);
         match request {
-            InstanceRequest::Report(agent, report) => {
+            InstanceRequest::Report { agent, report } => {
                 for fact in self.replica.instance_changes(agent, report.as_ref(), self.at) {
                     self.record_instance(agent, fact);
                 }
@@ -124,13 +124,13 @@ impl ApplyContext<'_> {
                     self.withdraw_offers(agent);
                 }
             }
-            InstanceRequest::Accept(agent, instance, attempts) => {
+            InstanceRequest::Accept { agent, instance, attempts } => {
                 within_limit(attempts.len())?;
                 if self.replica.standing_of(agent, *instance).0 == Standing::Current {
                     attempts.iter().for_each(|id| self.accept(agent, *instance, *id));
                 }
             }
-            InstanceRequest::Overdue(agent, attempts) => {
+            InstanceRequest::Overdue { agent, attempts } => {
                 within_limit(attempts.len())?;
                 attempts.iter().for_each(|(id, is_asked)| self.enforce_timeout(agent, *id, *is_asked));
             }

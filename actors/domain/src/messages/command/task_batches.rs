@@ -52,7 +52,14 @@ pub enum TaskChange {
         version: u32,
     },
     /// It was deleted, and is created again.
-    Restore(NewTask, Box<crate::tasks::change::Lineage>, Since<23>),
+    Restore {
+        /// The task to create.
+        new: NewTask,
+        /// What it continues of the deleted task.
+        lineage: Box<crate::tasks::change::Lineage>,
+        /// The format version that added this variant.
+        since: Since<23>,
+    },
 }
 
 /// The tasks that were changed atomically.

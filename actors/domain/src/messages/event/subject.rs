@@ -143,7 +143,7 @@ impl Event {
             Self::Date(event, _) => event.task(),
             Self::Lease { task, .. } => Some(*task),
             Self::Start(event, _) => Some(event.subject()?.0),
-            Self::Change(event, _) if let ChangeEvent::Restored(task, _) = **event => Some(task),
+            Self::Change(event, _) if let ChangeEvent::Restored { task, .. } = **event => Some(task),
             _ => None,
         }
     }

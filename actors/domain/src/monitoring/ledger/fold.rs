@@ -151,7 +151,7 @@ impl Fold<'_> {
                 self.define(task, rules, definition, None, next);
             }
             // The update that follows takes it.
-            Event::Change(ref change, _) if let ChangeEvent::Restored(task, lineage) = &**change => {
+            Event::Change(ref change, _) if let ChangeEvent::Restored { task, lineage } = &**change => {
                 self.rows.put_created(*task, lineage.created_at);
             }
             Event::TaskDeleted { task, .. } => {
@@ -206,7 +206,7 @@ impl Fold<'_> {
                 outcome.into_iter().for_each(|outcome| self.stop_awaiting(task, outcome));
             }
             Event::Monitor(ref event) => self.apply_to_monitor(event),
-            _ if let Some(DateEvent::RerunStarted(_, rerun, entries)) = event.date_event() => {
+            _ if let Some(DateEvent::RerunStarted { rerun, entries, .. }) = event.date_event() => {
                 self.begin_rerun(rerun, entries);
             }
             _ => {
@@ -251,7 +251,7 @@ impl Fold<'_> {
             }
             Event::Chain(RunEvent::RunCancelled { run, .. }) => self.cancel_successors(task, run),
             Event::Start(ref event, _)
-                if let StartEvent::BackfillValues(_, backfill, values) = &**event
+                if let StartEvent::BackfillValues { backfill, values, .. } = &**event
                     && values.given.is_some()
                     && values.dates.is_empty() =>
             {

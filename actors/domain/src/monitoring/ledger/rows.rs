@@ -34,13 +34,28 @@ pub enum Key {
     /// Marks a task that may be unhealthy, or was late.
     Attention(TaskId),
     /// A task's occurrences in a period.
-    Block(u32, TaskId),
+    Block {
+        /// The number of the period.
+        period: u32,
+        /// The task.
+        task: TaskId,
+    },
     /// Marks a task that was deleted in a period.
-    Deleted(u32, TaskId),
+    Deleted {
+        /// The number of the period.
+        period: u32,
+        /// The task.
+        task: TaskId,
+    },
     /// The creation time of a task that is not in the ledger. It anchors an interval that the task may get later.
     Created(TaskId),
     /// Marks a task that had a problem on a day in UTC.
-    Problem(u32, TaskId),
+    Problem {
+        /// The number of the day.
+        day: u32,
+        /// The task.
+        task: TaskId,
+    },
     /// A task's waiting steps, and the hosts that it has left out.
     Waits(TaskId),
 }
@@ -49,21 +64,25 @@ impl Key {
     /// The keys of all tasks.
     pub const TASKS: Range<Self> = Self::Task(TaskId(0))..Self::Attention(TaskId(0));
     /// The keys of all marks for attention.
-    pub const ATTENTION: Range<Self> = Self::Attention(TaskId(0))..Self::Block(0, TaskId(0));
+    pub const ATTENTION: Range<Self> = Self::Attention(TaskId(0))..Self::Block { period: 0, task: TaskId(0) };
 
     /// The keys of the tasks that had a problem in the week before an instant, and of those that may have left out hosts.
     #[must_use]
     pub fn troubles(now: Timestamp) -> [Range<Self>; 2] {
-        let problems = Self::Problem(first_listed_day(now), TaskId(0))..Self::Waits(TaskId(0));
+        let problems = Self::Problem { day: first_listed_day(now), task: TaskId(0) }..Self::Waits(TaskId(0));
         [problems, Self::Waits(TaskId(0))..Self::Waits(TaskId(u128::MAX))]
     }
 
     /// The keys of the blocks that end before an instant, and the marks of the tasks that were deleted or had a problem in them.
     #[must_use]
     pub fn before(at: Timestamp) -> [Range<Self>; 3] {
-        let [blocks, deleted] =
-            [Self::Block, Self::Deleted].map(|key| key(0, TaskId(0))..key(number_of(at), TaskId(0)));
-        [blocks, deleted, Self::Problem(0, TaskId(0))..Self::Problem(day_number(at), TaskId(0))]
+        let task = TaskId(0);
+        let period = number_of(at);
+        [
+            Self::Block { period: 0, task }..Self::Block { period, task },
+            Self::Deleted { period: 0, task }..Self::Deleted { period, task },
+            Self::Problem { day: 0, task }..Self::Problem { day: day_number(at), task },
+        ]
     }
 
     /// The key's bytes, which end with those of its task.
@@ -74,10 +93,10 @@ impl Key {
             Self::Calendars => (1, None, None),
             Self::Task(task) => (2, None, Some(task)),
             Self::Attention(task) => (3, None, Some(task)),
-            Self::Block(number, task) => (4, Some(number), Some(task)),
-            Self::Deleted(number, task) => (5, Some(number), Some(task)),
+            Self::Block { period, task } => (4, Some(period), Some(task)),
+            Self::Deleted { period, task } => (5, Some(period), Some(task)),
             Self::Created(task) => (6, None, Some(task)),
-            Self::Problem(day, task) => (7, Some(day), Some(task)),
+            Self::Problem { day, task } => (7, Some(day), Some(task)),
             Self::Waits(task) => (8, None, Some(task)),
         };
         let mut bytes = Vec::with_capacity(1 + size_of::<u32>() + size_of::<u128>());
@@ -124,7 +143,7 @@ pub(super) fn load<T: DeserializeOwned>(source: &dyn Source, key: Key) -> Option
 
 fn load_block(source: &dyn Source, task: TaskId, number: u32) -> Block {
     let decode = |bytes: Vec<u8>| Block::decode(number, &bytes).map_err(|error| source.report(error)).ok();
-    source.read(Key::Block(number, task)).and_then(decode).unwrap_or_default()
+    source.read(Key::Block { period: number, task }).and_then(decode).unwrap_or_default()
 }
 
 /// A task's row, and the marks that it has in the source.
@@ -259,20 +278,22 @@ impl Rows {
         for (task, CachedTask { row, is_marked, deleted_at }) in self.tasks {
             changes.push((Key::Task(task), Some(codec::encode(&row))));
             // In this order, because both marks may have the same key.
-            changes.extend(deleted_at.map(|at| (Key::Deleted(number_of(at), task), None)));
-            changes.extend(row.deleted_at.map(|at| (Key::Deleted(number_of(at), task), Some(Vec::new()))));
+            changes.extend(deleted_at.map(|at| (Key::Deleted { period: number_of(at), task }, None)));
+            changes.extend(
+                row.deleted_at.map(|at| (Key::Deleted { period: number_of(at), task }, Some(Vec::new()))),
+            );
             if row.needs_attention() != is_marked {
                 changes.push((Key::Attention(task), (!is_marked).then(Vec::new)));
             }
         }
         for ((task, number), block) in self.blocks {
-            changes.push((Key::Block(number, task), block.encode(number)));
+            changes.push((Key::Block { period: number, task }, block.encode(number)));
         }
         for (task, at) in self.created {
             changes.push((Key::Created(task), at.as_ref().map(codec::encode)));
         }
         for (day, task) in self.problems {
-            changes.push((Key::Problem(day, task), Some(Vec::new())));
+            changes.push((Key::Problem { day, task }, Some(Vec::new())));
         }
         for (task, (row, is_stored)) in self.waits {
             if is_stored || !row.is_empty() {

@@ -36,9 +36,19 @@ const LAST_DRAIN: Span = Span::minutes(1);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum IndexKey {
     /// It runs alone, leased from this queue by this worker.
-    Alone(Arc<str>, u64),
+    Alone {
+        /// The queue's name.
+        queue: Arc<str>,
+        /// The worker that holds the lease.
+        worker: u64,
+    },
     /// It waits outside this queue, with this turn.
-    Aside(Arc<str>, u64),
+    Aside {
+        /// The queue's name.
+        queue: Arc<str>,
+        /// The job's turn.
+        turn: u64,
+    },
     /// Workers keep handing back this job of the task.
     Declined(TaskId),
 }
@@ -71,7 +81,11 @@ impl JobIndex {
     }
 
     fn alone(&self, tenant: TenantId, queue: &Arc<str>) -> impl Iterator<Item = ExecutionId> {
-        self.between(tenant, IndexKey::Alone(queue.clone(), 0), IndexKey::Alone(queue.clone(), u64::MAX))
+        self.between(
+            tenant,
+            IndexKey::Alone { queue: queue.clone(), worker: 0 },
+            IndexKey::Alone { queue: queue.clone(), worker: u64::MAX },
+        )
     }
 
     fn has(&self, tenant: TenantId, key: IndexKey) -> bool {
@@ -86,12 +100,12 @@ fn index_keys(open: &Execution) -> [Option<IndexKey>; 2] {
 
     let place = match open.stage {
         Stage::Running(_) if is_suspect => {
-            worker_of(open).map(|it| IndexKey::Alone(queue.clone(), worker_digest(it)))
+            worker_of(open).map(|it| IndexKey::Alone { queue: queue.clone(), worker: worker_digest(it) })
         }
         // A step of a rollout may be waiting for its host instead.
-        Stage::Retrying { .. } if options.is_returned && options.rollout_host.is_none() => {
-            (is_suspect || options.hand_backs.is_some()).then(|| IndexKey::Aside(queue.clone(), open.turn))
-        }
+        Stage::Retrying { .. } if options.is_returned && options.rollout_host.is_none() => (is_suspect
+            || options.hand_backs.is_some())
+        .then(|| IndexKey::Aside { queue: queue.clone(), turn: open.turn }),
         _ => None,
     };
     let is_declined = options.hand_backs.as_ref().is_some_and(|it| it.is_declined);
@@ -181,7 +195,7 @@ impl ClusterState {
         !index.0.is_empty()
             && self.supports(Capability::LeaseRules)
             && !Bug::SharedSuspect.is_planted()
-            && index.has(tenant, IndexKey::Alone(queue.clone(), worker_digest(worker)))
+            && index.has(tenant, IndexKey::Alone { queue: queue.clone(), worker: worker_digest(worker) })
     }
 
     /// Reads every lease, so it is called only for jobs that run alone.
@@ -245,8 +259,8 @@ impl ClusterState {
         let is_idle = LazyCell::new(|| self.load(tenant, queue, worker).newest.is_none());
         let aside = index.between(
             tenant,
-            IndexKey::Aside(queue.clone(), 0),
-            IndexKey::Aside(queue.clone(), u64::MAX),
+            IndexKey::Aside { queue: queue.clone(), turn: 0 },
+            IndexKey::Aside { queue: queue.clone(), turn: u64::MAX },
         );
         // A job gets a new turn whenever its delay passes, so the first ones do not hide the others for long.
         for id in aside.take(LEASES_PER_COMMAND_MAX) {
@@ -268,7 +282,7 @@ impl ClusterState {
         self.change_execution(id, |open| {
             let held_for = open.grant().map_or(Span::ZERO, |grant| now.since(grant.since));
             open.change_options(|options| match event {
-                LeaseEvent::HandedBack(worker, error) => {
+                LeaseEvent::HandedBack { worker, error } => {
                     options.hand_backs.get_or_insert_default().add(
                         worker_digest(worker),
                         error.is_some(),

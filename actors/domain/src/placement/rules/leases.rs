@@ -306,7 +306,10 @@ impl ApplyContext<'_> {
             && let Some(worker) = worker_of(&open)
         {
             let was_declined = self.replica.has_declined_jobs(open.tenant, open.task);
-            self.record(open.tenant, LeaseEvent::HandedBack(worker.clone(), error.cloned()).about(&open));
+            self.record(
+                open.tenant,
+                LeaseEvent::HandedBack { worker: worker.clone(), error: error.cloned() }.about(&open),
+            );
             if !was_declined && self.replica.has_declined_jobs(open.tenant, open.task) {
                 let reason = match error {
                     Some(error) => format!("worker {worker}: {error}"),

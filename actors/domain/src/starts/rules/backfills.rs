@@ -334,10 +334,13 @@ impl ApplyContext<'_> {
         let instants = instants.to_vec();
         self.record(self.tenant, Event::BackfillStarted { slot, task, backfill, instants, concurrency });
         if source == StartSource::CatchUp {
-            self.record(self.tenant, StartEvent::CatchUp(task, backfill).into());
+            self.record(self.tenant, StartEvent::CatchUp { task, backfill }.into());
         }
         if *values != BackfillValues::default() {
-            self.record(self.tenant, StartEvent::BackfillValues(task, backfill, values.clone()).into());
+            self.record(
+                self.tenant,
+                StartEvent::BackfillValues { task, backfill, values: values.clone() }.into(),
+            );
         }
         self.continue_backfill(backfill);
         Ok(Accepted::Backfill { backfill, total })

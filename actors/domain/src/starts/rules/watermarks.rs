@@ -78,7 +78,10 @@ impl ApplyContext<'_> {
         });
         binding.parameters = Some(values);
         binding.options.change(|options| options.awaits_watermarks = false);
-        self.record(open.tenant, StartEvent::PreviousRead(open.task, id, Arc::new(binding)).into());
+        self.record(
+            open.tenant,
+            StartEvent::PreviousRead { task: open.task, execution: id, inputs: Arc::new(binding) }.into(),
+        );
     }
 }
 

@@ -78,7 +78,9 @@ fn the_state_keeps_a_bounded_number_of_operations() {
         let is_accepted = start(&mut world, id, BulkAction::Retry, Status::Failed).is_ok();
         assert_eq!(is_accepted, id < 50 + RUNNING_MAX as u128);
         if id < 50 {
-            world.client(BulkRequest::Stop(CommandId(id), "a mistake".into()).into()).expect("stopped");
+            world
+                .client(BulkRequest::Stop { id: CommandId(id), reason: "a mistake".into() }.into())
+                .expect("stopped");
         }
     }
     assert_eq!(world.replica.bulk_operations().len(), ENDED_MAX + RUNNING_MAX);

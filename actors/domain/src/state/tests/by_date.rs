@@ -92,7 +92,7 @@ fn loads() -> World {
 fn night() -> World {
     let mut world = loads();
     world.create(3, &settle(), None);
-    let steps = vec![wait(Awaited::Task(SETTLE, Span::hours(4))), work("send")];
+    let steps = vec![wait(Awaited::Task { task: SETTLE, within: Span::hours(4) }), work("send")];
     world.create(4, &with_steps(daily("statements", "0 6 * * *", 7 * 3_600), steps), Some(DAY + 6 * HOUR));
     world
 }
@@ -284,7 +284,9 @@ fn a_new_join_gets_earlier_successes_and_runs_for_none_of_their_dates() {
             },
         )
     };
-    world.client(DateRequest::Recall(PRICES, vec![success(0), success(1)]).into()).expect("recalled");
+    world
+        .client(DateRequest::Recall { task: PRICES, successes: vec![success(0), success(1)] }.into())
+        .expect("recalled");
     assert_eq!(world.settled(), [r#"1 {"orders":10,"prices":null}"#]);
 }
 
@@ -303,7 +305,9 @@ fn a_new_join_does_not_get_a_success_that_a_rerun_has_withdrawn() {
         status: Status::Succeeded,
         result: None,
     };
-    world.client(DateRequest::Recall(PRICES, vec![(Day(0), earlier)]).into()).expect("recalled");
+    world
+        .client(DateRequest::Recall { task: PRICES, successes: vec![(Day(0), earlier)] }.into())
+        .expect("recalled");
     world.load(ORDERS, 0, "10");
     assert_eq!(world.settled(), [""; 0]);
 
@@ -375,13 +379,15 @@ fn continuing_releases_the_join_and_later_waits_once() {
     let mut world = night();
     world.load(ORDERS, 0, "10");
     for _ in 0..2 {
-        world.client(DateRequest::Continue(PRICES, Day(0), time_of(PRICES, 0)).into()).expect("continued");
+        world
+            .client(DateRequest::Continue { task: PRICES, date: Day(0), at: time_of(PRICES, 0) }.into())
+            .expect("continued");
     }
     world.succeed_with(SETTLE, "null");
     world.load(PRICES, 0, "1");
 
     assert_eq!(world.settled(), [r#"0 {"orders":10,"prices":null}"#]);
-    assert_eq!(world.count(|event| matches!(event.date_event(), Some(DateEvent::Continued(..)))), 1);
+    assert_eq!(world.count(|event| matches!(event.date_event(), Some(DateEvent::Continued { .. }))), 1);
 }
 
 #[test]

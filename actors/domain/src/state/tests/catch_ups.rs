@@ -26,7 +26,7 @@ fn catch_up(world: &mut World, task: TaskId, as_of: u64) -> Result<Accepted, Rej
 fn delete(world: &mut World, task: TaskId) -> SavedTask {
     world.client(Request::DeleteTask { task, expected_version: None }).expect("nothing is due");
     let saved = world.records.iter().rev().find_map(|record| match &record.event {
-        Event::Change(event, _) if let ChangeEvent::Replaced(_, saved) = &**event => saved.task(),
+        Event::Change(event, _) if let ChangeEvent::Replaced { before: saved, .. } = &**event => saved.task(),
         _ => None,
     });
     saved.expect("its value was recorded").clone()
@@ -34,7 +34,8 @@ fn delete(world: &mut World, task: TaskId) -> SavedTask {
 
 fn restore(world: &mut World, task: TaskId, saved: SavedTask) {
     let new = NewTask { paused: saved.is_paused, ..new_task(task.0, &definition(), Some(1_005_000)) };
-    let items = vec![("/0".into(), TaskChange::Restore(new, Box::new(saved.lineage), Since))];
+    let items =
+        vec![("/0".into(), TaskChange::Restore { new, lineage: Box::new(saved.lineage), since: Since })];
     let changes = TaskChanges { items, seen: u64::MAX, since: Since };
     world.client(Request::ChangeTasks(changes)).expect("restored");
 }
@@ -97,7 +98,7 @@ fn a_restored_task_keeps_its_hold() {
     let mut world = World::new();
     let task = world.create(1, &definition(), None);
     let terms = PauseTerms { until: None, reason: Some("incident".into()) };
-    world.client(StartRequest::Hold(task, terms.clone()).into()).expect("held");
+    world.client(StartRequest::Hold { task, terms: terms.clone() }.into()).expect("held");
 
     let saved = delete(&mut world, task);
     restore(&mut world, task, saved);

@@ -35,16 +35,16 @@ impl World {
     fn attend(&mut self, name: &str, mut report: InstanceReport) -> Standing {
         let (agent, id) = (self.host(name), report.instance.id);
         report.probe = self.replica.standing_of(&agent, id).1;
-        self.request_instance(InstanceRequest::Report(agent.clone(), Some(report)));
+        self.request_instance(InstanceRequest::Report { agent: agent.clone(), report: Some(report) });
         self.replica.standing_of(&agent, id).0
     }
 
     fn accept_on(&mut self, name: &str, instance: u64) {
-        self.request_instance(InstanceRequest::Accept(
-            self.host(name),
+        self.request_instance(InstanceRequest::Accept {
+            agent: self.host(name),
             instance,
-            vec![self.attempt_on(name)],
-        ));
+            attempts: vec![self.attempt_on(name)],
+        });
     }
 
     fn recorded(&self, name: &str) -> usize {
@@ -81,7 +81,10 @@ fn a_claimant_takes_over_from_a_silent_instance_but_a_delayed_request_does_not()
     world.now += 10_000;
     assert_eq!(world.attend("a", process(2, 2)), Standing::Current);
     for _ in 0..3 {
-        world.request_instance(InstanceRequest::Report(world.host("a"), Some(process(1, 1))));
+        world.request_instance(InstanceRequest::Report {
+            agent: world.host("a"),
+            report: Some(process(1, 1)),
+        });
         world.now += 10_000;
         assert_eq!(world.attend("a", process(2, 2)), Standing::Current);
     }
@@ -218,7 +221,10 @@ fn an_overdue_attempt_is_retried_only_if_its_host_has_killed_it() {
         let (agent, (execution, token)) = (world.host("a"), world.attempt_on("a"));
         for (later_ms, overdue) in [(5_000, 0), (19_000, 0), (1_000, 1), (9_000, 1)] {
             world.now += later_ms;
-            world.request_instance(InstanceRequest::Overdue(agent.clone(), vec![((execution, token), true)]));
+            world.request_instance(InstanceRequest::Overdue {
+                agent: agent.clone(),
+                attempts: vec![((execution, token), true)],
+            });
             assert_eq!((world.recorded("AttemptOverdue"), world.recorded(end)), (overdue, 0));
         }
         world.now += 1_000;
@@ -232,7 +238,8 @@ fn an_overdue_attempt_is_retried_only_if_its_host_has_killed_it() {
             };
             world.observe(AgentRequest::UpdateAttempts(vec![update]));
         }
-        world.request_instance(InstanceRequest::Overdue(agent, vec![((execution, token), true)]));
+        world
+            .request_instance(InstanceRequest::Overdue { agent, attempts: vec![((execution, token), true)] });
         assert_eq!(world.recorded(end), 1);
     }
 }
@@ -251,7 +258,10 @@ fn if_offline_fail_ends_an_attempt_on_a_silent_host_after_its_timeout() {
 
         for (later_ms, open) in [(59_000, 2), (60_000, open)] {
             world.now += later_ms;
-            world.request_instance(InstanceRequest::Overdue(agent.clone(), vec![(id, false)]));
+            world.request_instance(InstanceRequest::Overdue {
+                agent: agent.clone(),
+                attempts: vec![(id, false)],
+            });
             assert_eq!(world.open().len(), open);
         }
         let is_unknown = |event: &Event| {
@@ -352,10 +362,10 @@ fn a_reboot_ends_at_its_timeout_without_a_retry_unless_the_host_is_about_to_repo
         }
         for (later_ms, ends) in [(left_ms - 500, 0), (500, 1)] {
             world.now += later_ms;
-            world.request_instance(InstanceRequest::Overdue(
-                world.host("a"),
-                vec![(world.attempt_on("a"), false)],
-            ));
+            world.request_instance(InstanceRequest::Overdue {
+                agent: world.host("a"),
+                attempts: vec![(world.attempt_on("a"), false)],
+            });
             assert_eq!(world.recorded("TaskTimedOut"), ends);
         }
     }

@@ -163,7 +163,7 @@ fn a_capacity_below_current_usage_revokes_and_grants_nothing() {
     end(&mut world, 1);
     assert_eq!((running(&world, 1).len(), held(&world)), (1, 1), "and nothing new");
     put(&mut world, staging(), 0);
-    assert_eq!(waits(&world, 1), Some(WaitsFor::Impossible(staging(), 1)));
+    assert_eq!(waits(&world, 1), Some(WaitsFor::Impossible { limit: staging(), amount: 1 }));
     put(&mut world, staging(), 3);
     assert_eq!((running(&world, 1).len(), held(&world)), (3, 3));
 }
@@ -190,7 +190,7 @@ fn an_impossible_request_does_not_count_as_overtaken() {
     task(&mut world, 1, &requesting(1), 2);
     task(&mut world, 2, &requesting(2), 1);
     put(&mut world, staging(), 1);
-    assert_eq!(waits(&world, 2), Some(WaitsFor::Impossible(staging(), 2)));
+    assert_eq!(waits(&world, 2), Some(WaitsFor::Impossible { limit: staging(), amount: 2 }));
     for _ in 0..150 {
         world.client(Request::RunTask { task: TaskId(1) }).expect("runs");
         end(&mut world, 1);

@@ -33,7 +33,7 @@ fn submit(world: &mut World, request: MemoryRequest) -> Vec<&'static str> {
 fn world_from(format: u8) -> World {
     let mut world = World::at(format);
     world.adopt(Capability::MemoryLimits.since());
-    submit(&mut world, MemoryRequest::Report(NodeId(1), Some(400_000)));
+    submit(&mut world, MemoryRequest::Report { node: NodeId(1), bytes: Some(400_000) });
     world.create(JOB.0, &job(), Some(1_000_000));
     world
 }
@@ -129,7 +129,7 @@ fn an_upgraded_cluster_only_warns_until_the_limit_is_enforced() {
 fn the_limits_follow_the_smallest_member() {
     let mut world = world_from(Capability::MemoryLimits.since());
     for (bytes, expected) in [(Some(900_000), 120_000), (Some(200_000), 60_000), (None, 120_000)] {
-        submit(&mut world, MemoryRequest::Report(NodeId(2), bytes));
+        submit(&mut world, MemoryRequest::Report { node: NodeId(2), bytes });
         assert_eq!(world.replica.memory_limits().cluster_bytes, Some(expected));
     }
 }

@@ -85,7 +85,7 @@ fn a_rate_holds_in_every_period_and_not_only_in_fixed_ones() {
         run(&mut world, 0);
         pass(&mut world, 900);
         let [.., last] = [0; 6].map(|customer| run(&mut world, customer));
-        assert_eq!(waits(&world, last), Some(WaitsFor::Rate(gate, per_second(3))));
+        assert_eq!(waits(&world, last), Some(WaitsFor::Rate { limit: gate, rate: per_second(3) }));
         assert_eq!([99, 1, 899, 1, 100].map(|millis| pass(&mut world, millis)), [3, 4, 4, 6, 7]);
     }
 }

@@ -83,7 +83,7 @@ fn arrival(from: Option<&str>, records: &[Record], state: &ClusterState) -> Vec<
     }];
     all.extend(ShardStep::copies(records));
     all.push(ShardStep::Announce(manifest));
-    all.extend((0..).zip(parts).map(|(index, part)| ShardStep::Stage(index, part)));
+    all.extend((0..).zip(parts).map(|(index, part)| ShardStep::Stage { index, part }));
     all.push(ShardStep::TakeOver);
     all
 }
@@ -220,7 +220,7 @@ fn the_target_refuses_an_altered_state_or_history_and_a_state_that_was_not_hande
         let mut all = if fault == "handover" { active } else { hand_over(&mut source, 1) };
         for one in &mut all {
             match (fault, one) {
-                ("digest", ShardStep::Stage(_, part)) => *part = Sealed::in_clear(vec![0]),
+                ("digest", ShardStep::Stage { part, .. }) => *part = Sealed::in_clear(vec![0]),
                 ("differs", ShardStep::Copy { records, .. }) => records[0].header.actor = "eve".into(),
                 _ => {}
             }

@@ -106,7 +106,7 @@ impl Case {
     }
 
     fn set_memory(&mut self, bytes: u64) {
-        let request = Request::Memory(MemoryRequest::Report(NodeId(1), Some(bytes)), Since);
+        let request = Request::Memory(MemoryRequest::Report { node: NodeId(1), bytes: Some(bytes) }, Since);
         self.world.scheduler(request).expect("accepted");
     }
 

@@ -50,7 +50,7 @@ pub(super) fn plan_freeze(world: &mut World, is_open: bool, until: i64) {
 }
 
 pub(super) fn hold(world: &mut World, task: TaskId) {
-    world.client(StartRequest::Hold(task, PauseTerms::NONE).into()).expect("held");
+    world.client(StartRequest::Hold { task, terms: PauseTerms::NONE }.into()).expect("held");
 }
 
 pub(super) fn set_quota(world: &mut World, open_executions: Option<u32>) {
@@ -271,7 +271,7 @@ fn of_the_jobs_with_one_key_one_runs_and_one_waits() {
         assert_eq!(again, Ok(vec![StartedJob { execution: first, is_joined: true }]));
         let other = keyed("k", r#"{"n":2}"#);
         let conflict = start(&mut world, 1, std::slice::from_ref(&other), None);
-        assert_eq!(conflict, Err(StartRejection::KeyConflict("k".into(), first).into()));
+        assert_eq!(conflict, Err(StartRejection::KeyConflict { key: "k".into(), execution: first }.into()));
 
         let attempt = only_lease(&mut world, first);
         let second = run(&mut world, 1, other.clone());

@@ -135,8 +135,13 @@ fn a_restored_task_continues_its_versions_and_run_numbers() {
     world.client(Request::RunTask { task }).expect("it runs");
     let saved = world.replica.saved(world.task(task).tenant, &crate::tasks::change::Subject::Task(task));
     let lineage = saved.as_ref().and_then(|saved| saved.task()).expect("a task").lineage.clone();
-    let restore =
-        || vec![TaskChange::Restore(new_task(1, &manual(), None), Box::new(lineage.clone()), Since)];
+    let restore = || {
+        vec![TaskChange::Restore {
+            new: new_task(1, &manual(), None),
+            lineage: Box::new(lineage.clone()),
+            since: Since,
+        }]
+    };
     change(&mut world, restore()).expect_err("it still exists");
     change(&mut world, vec![delete(1)]).expect("deleted");
     assert!(matches!(change(&mut world, restore()), Err(Rejection::WrongStatus { .. })));

@@ -34,7 +34,7 @@ impl ApplyContext<'_> {
         self.check_names(items)?;
         self.check_task_quota(items)?;
         let restored = items.iter().filter_map(|(_, change)| match change {
-            TaskChange::Restore(new, ..) => Some(new.task),
+            TaskChange::Restore { new, .. } => Some(new.task),
             _ => None,
         });
         self.check_ended(&restored.collect())?;
@@ -50,7 +50,7 @@ impl ApplyContext<'_> {
     /// Whether a task that was created or changed since `seen` has the name of a new one.
     fn is_any_name_taken(&self, items: &[Item], seen: u64) -> bool {
         let names = items.iter().filter_map(|(_, change)| match change {
-            TaskChange::Create(new) | TaskChange::Restore(new, ..) => {
+            TaskChange::Create(new) | TaskChange::Restore { new, .. } => {
                 Some(new.definition.header().ok()?.name)
             }
             TaskChange::Update { .. } | TaskChange::Delete { .. } => None,
@@ -71,7 +71,7 @@ impl ApplyContext<'_> {
     fn check_names(&self, items: &[Item]) -> Result<(), Rejection> {
         let written = || {
             items.iter().filter_map(|(pointer, change)| match change {
-                TaskChange::Create(new) | TaskChange::Restore(new, ..) => {
+                TaskChange::Create(new) | TaskChange::Restore { new, .. } => {
                     Some((pointer, new.task, &new.definition))
                 }
                 TaskChange::Update { task, definition, .. } => Some((pointer, *task, definition)),
@@ -102,7 +102,7 @@ impl ApplyContext<'_> {
     fn is_stale(&self, change: &TaskChange) -> bool {
         match change {
             TaskChange::Create(_) => false,
-            TaskChange::Restore(new, ..) => self.replica.task(self.tenant, new.task).is_some(),
+            TaskChange::Restore { new, .. } => self.replica.task(self.tenant, new.task).is_some(),
             TaskChange::Update { task, version, .. } | TaskChange::Delete { task, version } => {
                 self.replica.task(self.tenant, *task).is_none_or(|present| present.version != *version)
             }
@@ -115,7 +115,7 @@ impl ApplyContext<'_> {
         let freed = items.iter().filter(|(_, change)| matches!(change, TaskChange::Delete { .. })).count();
         let new = items
             .iter()
-            .filter(|(_, change)| matches!(change, TaskChange::Create(_) | TaskChange::Restore(..)));
+            .filter(|(_, change)| matches!(change, TaskChange::Create(_) | TaskChange::Restore { .. }));
         for (before, (pointer, _)) in new.skip(freed).enumerate() {
             self.check_tasks_quota(self.tenant, before + 1).map_err(|cause| refused(pointer, cause))?;
         }
@@ -139,7 +139,9 @@ impl ApplyContext<'_> {
                 let owner = self.owner();
                 changed.created.push(self.create_validated(tenant, &owner, new)?);
             }
-            TaskChange::Restore(new, lineage, _) => changed.created.push(self.restore_task(new, lineage)?),
+            TaskChange::Restore { new, lineage, .. } => {
+                changed.created.push(self.restore_task(new, lineage)?)
+            }
             TaskChange::Update { task, rules, definition, next, paused, .. } => {
                 self.update(*task, None, rules, definition, *next)?;
                 self.apply_paused_state(*task, *paused);

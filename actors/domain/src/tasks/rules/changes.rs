@@ -26,25 +26,24 @@ impl ClusterState {
             Subject::Calendar(name) => {
                 Saved::Calendar(self.calendars.get(tenant, name)?.calendar.without_edits().into())
             }
-            Subject::Limit(limit) => self
-                .queue
-                .limit(tenant, limit)
-                .map(|it| Saved::Limit(it.capacity, it.rate()).with_members(it.members()))?,
+            Subject::Limit(limit) => self.queue.limit(tenant, limit).map(|it| {
+                Saved::Limit { capacity: it.capacity, rate: it.rate() }.with_members(it.members())
+            })?,
             Subject::Notification(name) => self
                 .notifications
                 .get(tenant, name)
-                .map(|it| Saved::Notification(it.rule.clone(), it.channel.clone()))?,
+                .map(|it| Saved::Notification { rule: it.rule.clone(), channels: it.channel.clone() })?,
             Subject::Alert(name) => Saved::Alert(self.alerts.get(tenant, name)?.rule.clone()),
-            Subject::Hook(name) => self
-                .hooks
-                .get(tenant, name)
-                .map(|it| Saved::Hook(Box::new(it.hook.clone()), it.credentials.clone()))?,
+            Subject::Hook(name) => self.hooks.get(tenant, name).map(|it| Saved::Hook {
+                hook: Box::new(it.hook.clone()),
+                credentials: it.credentials.clone(),
+            })?,
             Subject::Grant(name) => Saved::Grant(
                 self.security.grants_of(tenant).find(|(other, _)| *other == name)?.1.grant.clone(),
             ),
             Subject::Secret(_) => return None,
             Subject::Task(task) => Saved::Task(Box::new(self.saved_task(self.task(tenant, *task)?))),
-            Subject::Exemption(task, target, _) => {
+            Subject::Exemption { task, target, .. } => {
                 self.task(tenant, *task)?.activity.carryover.exemptions.get(target)?.into()
             }
         })
@@ -82,7 +81,7 @@ impl ClusterState {
     }
 
     pub(crate) fn evolve_change(&mut self, record: &Record, event: &ChangeEvent) {
-        let ChangeEvent::Restored(id, lineage) = event else { return };
+        let ChangeEvent::Restored { task: id, lineage } = event else { return };
         let tenant = record.header.tenant;
         self.fence_catch_ups(*id, record);
         self.call_authors.extend(lineage.call_author.clone().map(|author| ((tenant, *id), author)));
@@ -122,7 +121,7 @@ impl ApplyContext<'_> {
             if let (Event::TaskDeleted { task, .. }, Saved::Task(saved)) = (event, &mut before) {
                 saved.cancelled = self.cancelled_with(tenant, *task);
             }
-            self.record(tenant, Event::Change(Box::new(ChangeEvent::Replaced(subject, before)), Since));
+            self.record(tenant, Event::Change(Box::new(ChangeEvent::Replaced { subject, before }), Since));
         }
     }
 
@@ -152,7 +151,10 @@ impl ApplyContext<'_> {
         let created = self.create_validated(tenant, &lineage.owner, new);
         self.resumed_stream = None;
         let task = created?;
-        self.record(tenant, Event::Change(Box::new(ChangeEvent::Restored(task, lineage.clone())), Since));
+        self.record(
+            tenant,
+            Event::Change(Box::new(ChangeEvent::Restored { task, lineage: lineage.clone() }), Since),
+        );
         let (rules, definition) = (new.rules.clone(), new.definition.clone());
         let (slot, version) = (self.own_task(task)?.slot, lineage.version.saturating_add(1));
         self.record(tenant, Event::TaskUpdated { slot, task, version, rules, definition, next: new.next });

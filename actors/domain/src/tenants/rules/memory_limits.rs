@@ -201,8 +201,8 @@ impl ClusterState {
             Request::Start(request, _) => matches!(
                 **request,
                 StartRequest::Run { .. }
-                    | StartRequest::Retry(..)
-                    | StartRequest::RetryRun(..)
+                    | StartRequest::Retry { .. }
+                    | StartRequest::RetryRun { .. }
                     | StartRequest::CatchUp { .. }
                     | StartRequest::MakeUp { .. }
                     | StartRequest::Backfill { .. }
@@ -213,7 +213,7 @@ impl ClusterState {
             Request::Exemption { change, .. } => is_overdrawn && change.exemption().is_some(),
             Request::UpdateTask { task, definition, .. } => enlarges(task, definition),
             Request::ChangeTasks(changes) => changes.items.iter().any(|(_, change)| match change {
-                TaskChange::Create(_) | TaskChange::Restore(..) => true,
+                TaskChange::Create(_) | TaskChange::Restore { .. } => true,
                 TaskChange::Update { task, definition, .. } => enlarges(task, definition),
                 TaskChange::Delete { .. } => false,
             }),
@@ -260,10 +260,10 @@ impl ApplyContext<'_> {
         let MemoryState { settings, ref nodes, .. } = self.replica.memory;
         match request {
             MemoryRequest::Configure(wanted) if wanted != settings => self.set_memory_limits(wanted, None),
-            MemoryRequest::Report(node, bytes) if nodes.get(&node) != bytes.as_ref() => {
+            MemoryRequest::Report { node, bytes } if nodes.get(&node) != bytes.as_ref() => {
                 self.set_memory_limits(settings, Some((node, bytes)));
             }
-            MemoryRequest::Configure(_) | MemoryRequest::Report(..) | MemoryRequest::Review => {}
+            MemoryRequest::Configure(_) | MemoryRequest::Report { .. } | MemoryRequest::Review => {}
         }
 
         for (tenant, event) in self.replica.memory_changes() {

@@ -31,7 +31,12 @@ pub enum ShardFact {
     /// A new tenant was assigned to this other shard.
     Assigned(Arc<str>),
     /// A hash chain got this name: the tenant's, or a [`copy_name`](super::copy_name).
-    Renamed(TenantId, Arc<str>),
+    Renamed {
+        /// The tenant number of the hash chain.
+        number: TenantId,
+        /// The new name.
+        name: Arc<str>,
+    },
     /// A move to this shard started.
     Started(Arc<str>),
     /// The move ended for this reason, and the tenant stays.
@@ -112,7 +117,7 @@ impl ShardFact {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Assigned(_) => "TenantAssigned",
-            Self::Renamed(..) => "HashChainRenamed",
+            Self::Renamed { .. } => "HashChainRenamed",
             Self::Started(_) => "TenantMoveStarted",
             Self::Aborted(_) => "TenantMoveAborted",
             Self::Frozen { .. } => "TenantFrozen",

@@ -68,7 +68,12 @@ pub enum ShardStep {
     /// Target: the hash chain is complete, and this state follows.
     Announce(Manifest),
     /// Target: the part of the state with this index, from 0.
-    Stage(u32, Sealed),
+    Stage {
+        /// The index of the part.
+        index: u32,
+        /// The part of the state.
+        part: Sealed,
+    },
     /// Target: verifies the state, and records the takeover or a refusal.
     TakeOver,
     /// Target: records a refusal, unless it has taken over.
@@ -100,7 +105,14 @@ pub enum ShardStep {
     Force(Since<23>),
     /// Gives up some of an imported tenant's work that was due by this time, because the original may have done it. The
     /// items are the gaps in its schedules. It is repeated until nothing is left, and ignored once the tenant is resumed.
-    Forgo(Timestamp, Vec<Due>, Since<26>),
+    Forgo {
+        /// The time by which the work was due.
+        until: Timestamp,
+        /// The gaps in the tenant's schedules.
+        gaps: Vec<Due>,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
 }
 
 impl ShardStep {
@@ -130,7 +142,7 @@ impl ShardStep {
             Self::Prepare { .. }
                 | Self::Copy { .. }
                 | Self::Announce(_)
-                | Self::Stage(..)
+                | Self::Stage { .. }
                 | Self::TakeOver
                 | Self::Refuse { .. }
                 | Self::Relay(_)

@@ -165,7 +165,7 @@ impl WorkflowRun {
 
         let progress = self.hosts.as_ref().filter(|_| self.steps[first].matrix.is_some())?;
         if let Some(&(item, step)) = progress.ready.first() {
-            return Some(Move::StartItem(step.into(), item));
+            return Some(Move::StartItem { step: step.into(), item });
         }
 
         let item = *progress.pending.front()?;
@@ -180,7 +180,7 @@ impl WorkflowRun {
             .kept
             .get(&item)
             .and_then(|host| host.steps.iter().position(|it| *it == HostStep::Undecided));
-        is_due.then_some(Move::StartItem(step.unwrap_or(first), item))
+        is_due.then_some(Move::StartItem { step: step.unwrap_or(first), item })
     }
 
     /// Why no host of a rollout begins.

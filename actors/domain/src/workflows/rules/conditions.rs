@@ -181,7 +181,7 @@ impl WorkflowRun {
         let status =
             |need: usize| if sees_allowed_failures { self.steps[need].status } else { self.outcome(need) };
         Some(match verdict(condition, planned.needs.iter().map(|need| (*need, status(*need)))).flatten()? {
-            Unmet::Unsuccessful(need, status) => unsuccessful(need, status),
+            Unmet::Unsuccessful { step: need, status } => unsuccessful(need, status),
             Unmet::NoneFailed => SkipReason::NoneFailed,
         })
     }

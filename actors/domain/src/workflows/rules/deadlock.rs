@@ -179,7 +179,7 @@ impl ClusterState {
     fn candidate<'a>(&self, open: &'a Execution, reserved: &[(ExecutionId, Demand)]) -> Candidate<'a> {
         let has_turn = open.host().is_some() || !open.id.is_step();
         let turn = (has_turn && open.takes_turns()).then(|| Demand {
-            resource: Resource::Turn(open.task, open.host().cloned()),
+            resource: Resource::Turn { task: open.task, host: open.host().cloned() },
             amount: 1,
             capacity: 1,
         });

@@ -201,7 +201,7 @@ impl Workflows {
         let bytes = run.bytes();
         self.held.replace(run.tenant, std::mem::replace(&mut run.counted_bytes, bytes), bytes);
         let (tenant, next) = (run.tenant, run.next_move());
-        let opens_step = matches!(next, Some(Move::Decide(_) | Move::StartItem(..)));
+        let opens_step = matches!(next, Some(Move::Decide(_) | Move::StartItem { .. }));
         let is_growing = opens_step && run.open_steps().next().is_some();
         let is_trailing = opens_step && run.is_trailing;
         self.unlist(tenant, id);

@@ -151,9 +151,9 @@ impl Decider<'_, '_> {
                 open.and_then(|open| execution_rules::stop(open, cause)).into_iter().collect()
             }
             Move::Decide(step) if self.run.plan.steps[step].is_by_host() => self.expand_rollout(step),
-            Move::StartItem(step, item) if self.run.hosts.is_some() => self.decide_for_host(step, item),
+            Move::StartItem { step, item } if self.run.hosts.is_some() => self.decide_for_host(step, item),
             Move::Decide(step) => self.decide(step),
-            Move::StartItem(step, item) => match self.reason_to_skip_host(step, item) {
+            Move::StartItem { step, item } => match self.reason_to_skip_host(step, item) {
                 Some(reason) => vec![self.skipped(step, Some(item), reason)],
                 None => self.start_item(step, item),
             },

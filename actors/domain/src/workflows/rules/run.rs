@@ -175,7 +175,12 @@ pub(super) enum Move {
     /// Starts or skips a step whose needs have ended.
     Decide(usize),
     /// Starts an item of a step's matrix, or skips a host.
-    StartItem(usize, u32),
+    StartItem {
+        /// The index of the step.
+        step: usize,
+        /// The index of the item or host.
+        item: u32,
+    },
     /// Stops the call of a step, or ends the step.
     Call(ExecutionId),
     /// Ends a step whose event has arrived.
@@ -188,7 +193,7 @@ impl Move {
     /// The step that it may start.
     pub(super) fn step(self) -> Option<usize> {
         match self {
-            Self::Decide(step) | Self::StartItem(step, _) => Some(step),
+            Self::Decide(step) | Self::StartItem { step, .. } => Some(step),
             Self::Stop(_) | Self::Call(_) | Self::EndWait | Self::Finish => None,
         }
     }
@@ -347,7 +352,7 @@ impl WorkflowRun {
                 return Some(Move::Decide(position));
             }
             if self.has_items_to_start(state, planned) && self.has_room(state, planned) {
-                return Some(Move::StartItem(position, state.next_item));
+                return Some(Move::StartItem { step: position, item: state.next_item });
             }
         }
         if is_rollout && let Some(next) = self.next_rollout_move() {

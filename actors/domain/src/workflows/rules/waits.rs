@@ -91,7 +91,7 @@ impl WaitIndex {
             is_waiting |= !state.open.is_empty() && wait.is_some();
             is_working |= !state.open.is_empty() && wait.is_none();
             match (wait, state.open.first()) {
-                (Some(Wait::Event(event, _)), _)
+                (Some(Wait::Event { event, .. }), _)
                     if state.status.is_none() && !waits.received.contains_key(&position(step)) =>
                 {
                     set(
@@ -122,7 +122,7 @@ impl WorkflowRun {
         if let Some(planned) = waits.awaited.get(&position(step)) {
             return Some(*planned);
         }
-        let Wait::Task(task, _) = self.plan.steps.get(step)?.step.wait()? else { return None };
+        let Wait::Task { task, .. } = self.plan.steps.get(step)?.step.wait()? else { return None };
         Some(AwaitedDate { task: *task, date: waits.date?, need: DateNeed::Success })
     }
 
@@ -143,7 +143,7 @@ impl WorkflowRun {
         match self.plan.steps[step].step.wait()? {
             Wait::Duration(span) => Some(now.plus(*span)),
             Wait::TimeOfDay(_) => self.waits.as_ref()?.times.get(&position(step)).copied(),
-            Wait::Event(..) | Wait::Task(..) | Wait::Previous(..) => None,
+            Wait::Event { .. } | Wait::Task { .. } | Wait::Previous { .. } => None,
         }
     }
 
@@ -273,7 +273,7 @@ impl ClusterState {
         Some(match planned.step.wait()? {
             Wait::Duration(span) => format!("for {span}, until {until}"),
             Wait::TimeOfDay(second) => format!("until {} ({until})", Deadline::TimeOfDay(*second)),
-            Wait::Task(..) | Wait::Previous(..) => {
+            Wait::Task { .. } | Wait::Previous { .. } => {
                 let AwaitedDate { task, date, need } = self.awaited_date(step)?;
                 let name = name_of(task);
                 match need {
@@ -281,7 +281,7 @@ impl ClusterState {
                     DateNeed::AllDue | DateNeed::NoneDue => format!("for all runs of `{name}` for {date}"),
                 }
             }
-            Wait::Event(event, _) => match &event.expression {
+            Wait::Event { event, .. } => match &event.expression {
                 Some(expression) => format!("for an event `{}` with {}", event.name, expression.one_line()),
                 None if event.filter.is_empty() => format!("for an event `{}`", event.name),
                 None => format!("for an event `{}` that matches its filter", event.name),
@@ -355,7 +355,9 @@ impl ApplyContext<'_> {
     ) -> Option<TaskId> {
         self.charge(VISIT_COST);
         let (whole, run) = self.replica.executions.get(&id).zip(self.replica.workflow_run(id))?;
-        let Wait::Event(event, _) = run.plan.steps.get(usize::from(step))?.step.wait()? else { return None };
+        let Wait::Event { event, .. } = run.plan.steps.get(usize::from(step))?.step.wait()? else {
+            return None;
+        };
         if run.waits.as_ref()?.began > sequence {
             return None;
         }

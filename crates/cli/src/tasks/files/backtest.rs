@@ -128,9 +128,9 @@ fn is_current(proposed: &Proposed, current: Option<&Saved>) -> bool {
             .definition
             .open_definition()
             .is_ok_and(|it| definition_json(&it) == definition_json(definition)),
-        (Proposed::Limit(capacity, _), Some(Saved::Pool(other, ..))) => capacity == other,
+        (Proposed::Limit(capacity, _), Some(Saved::Pool { capacity: other, .. })) => capacity == other,
         (Proposed::Calendar(one), Some(Saved::Calendar(other))) => one == &**other,
-        (Proposed::Limit(capacity, rate), Some(Saved::Limit(other, other_rate))) => {
+        (Proposed::Limit(capacity, rate), Some(Saved::Limit { capacity: other, rate: other_rate })) => {
             (capacity, rate) == (other, other_rate)
         }
         _ => false,

@@ -122,7 +122,7 @@ fn add_start(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut(Timest
         add(at, "Delayed".into(), format!(" until {until}"));
     }
     // The event also has the actor and the time, but may not be among those that were read.
-    let is_override = |it: &Record| matches!(it.event.start_event(), Some(StartEvent::Overridden(_, id, _)) if *id == row.id);
+    let is_override = |it: &Record| matches!(it.event.start_event(), Some(StartEvent::Overridden { execution: id, .. }) if *id == row.id);
     let is_listed = records.iter().any(|it| is_override(it) && !it.header.actor.is_empty());
     if let Some(reason) = row.options().override_reason.as_ref().filter(|_| !is_listed) {
         add(at, "Calendars overridden".into(), format!(": {reason}"));
@@ -167,7 +167,7 @@ fn add_user_actions(row: &ExecutionRow, records: &[Record], add: &mut impl FnMut
             Event::ExecutionRedefined { version, .. } if is_own => {
                 ("Definition changed", format!(" to version {version}"))
             }
-            event if is_own && let Some(StartEvent::Overridden(_, _, reason)) = event.start_event() => {
+            event if is_own && let Some(StartEvent::Overridden { reason, .. }) = event.start_event() => {
                 ("Calendars overridden", format!(": {reason}"))
             }
             Event::StepSkipped { skip, .. } if is_own => {

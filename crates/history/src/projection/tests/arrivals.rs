@@ -51,7 +51,7 @@ fn arrived(rounds: u32, pruned: usize) -> (World, Vec<Record>) {
     let (manifest, parts) =
         source.machine.read(|state| state.frozen("acme").expect("handed over").to_parts(head));
     step(&mut target, ShardStep::Announce(manifest));
-    (0..).zip(parts).for_each(|(index, part)| step(&mut target, ShardStep::Stage(index, part)));
+    (0..).zip(parts).for_each(|(index, part)| step(&mut target, ShardStep::Stage { index, part }));
     step(&mut target, ShardStep::TakeOver);
     assert_eq!(target.machine.read(|state| state.tenant_number("acme")), Some(ARRIVED));
     target.fire(ARRIVED, 1, 3);

@@ -43,7 +43,7 @@ fn an_attempt_starts_when_its_host_accepts_it() {
             |request| api.node().scheduler(Request::Agent(AgentRequest::Instance(request, Since), Since));
         let connect = |id| {
             let instance = Instance::new(id, Some(1), Span(id), "".into());
-            send(InstanceRequest::Report(host.clone(), Some(InstanceReport::of(instance))))
+            send(InstanceRequest::Report { agent: host.clone(), report: Some(InstanceReport::of(instance)) })
         };
         let offers = || {
             machine.read(|replica| {
@@ -62,7 +62,7 @@ fn an_attempt_starts_when_its_host_accepts_it() {
         api.node().advance(67_000);
         connect(2);
         api.node().advance(3_000);
-        send(InstanceRequest::Accept(host.clone(), 2, offers()));
+        send(InstanceRequest::Accept { agent: host.clone(), instance: 2, attempts: offers() });
         api.node().advance(5_000);
         assert_start_delay(&api, &id, Some(100_000));
         let periods = &why(&api, &id)["periods"];

@@ -78,6 +78,6 @@ impl<'a> ChangeService<'a> {
             values: BackfillValues::default(),
         };
         caller.may_start(StartSource::CatchUp, &self.require_task(&caller, task).await?)?;
-        self.execute(&caller, Intent::OfTask(task, request.into())).await.map(drop)
+        self.execute(&caller, Intent::OfTask { task, request: request.into() }).await.map(drop)
     }
 }

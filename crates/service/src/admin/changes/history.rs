@@ -95,7 +95,7 @@ impl ChangePart {
 
     fn begin(subject: Subject, event: &Event) -> Self {
         let (action, before) = match event {
-            Event::Change(event, _) if let ChangeEvent::Replaced(_, before) = &**event => {
+            Event::Change(event, _) if let ChangeEvent::Replaced { before, .. } = &**event => {
                 ("changed", Some(before.clone()))
             }
             Event::TaskPaused { .. } => ("paused", None),
@@ -112,7 +112,7 @@ impl ChangePart {
         match &record.event {
             Event::TaskPaused { .. } => self.pause = Some(true),
             Event::TaskResumed { .. } => self.pause = Some(false),
-            Event::Change(event, _) if matches!(**event, ChangeEvent::Restored(..)) => {
+            Event::Change(event, _) if matches!(**event, ChangeEvent::Restored { .. }) => {
                 self.action = "restored"
             }
             Event::Security(SecurityEvent::SecretPut { .. }) => {}
@@ -120,7 +120,7 @@ impl ChangePart {
                 self.after = self.after.take().map(|pool| pool.with_members(members));
             }
             event if let Some((_, mut after)) = Subject::set_by(event) => {
-                if let Some(Saved::Pool(_, members, _)) = &self.before {
+                if let Some(Saved::Pool { members, .. }) = &self.before {
                     after = after.map(|pool| pool.with_members(members));
                 }
                 self.action = if after.is_none() { "deleted" } else { self.action };

@@ -72,7 +72,10 @@ impl<'a> ChangeService<'a> {
         }
         for reversal in tasks.iter().filter(|it| it.restores_hold && !is_dry) {
             if let Subject::Task(task) = reversal.part.subject {
-                let hold = Intent::OfTask(task, StartRequest::Hold(task, PauseTerms::NONE).into());
+                let hold = Intent::OfTask {
+                    task,
+                    request: StartRequest::Hold { task, terms: PauseTerms::NONE }.into(),
+                };
                 self.task_service().operate(caller, task, hold).await?;
             }
         }
@@ -118,20 +121,20 @@ impl<'a> ChangeService<'a> {
         match (subject, saved) {
             (
                 Subject::Limit(ConcurrencyLimit::Pool(pool)),
-                Saved::Limit(capacity, _) | Saved::Pool(capacity, ..),
+                Saved::Limit { capacity, .. } | Saved::Pool { capacity, .. },
             ) => {
                 let members =
-                    if let Saved::Pool(_, members, _) = saved { members.clone() } else { Vec::new() };
+                    if let Saved::Pool { members, .. } = saved { members.clone() } else { Vec::new() };
                 let definition = PoolDefinition { capacity: *capacity, members: Some(members) };
                 self.limit_service().restore_pool(caller, pool, definition).await.map(drop)
             }
-            (Subject::Limit(limit), Saved::Limit(capacity, rate)) => {
+            (Subject::Limit(limit), Saved::Limit { capacity, rate }) => {
                 self.limit_service().put_limit(caller, limit.clone(), *capacity, *rate).await.map(drop)
             }
             (_, Saved::Calendar(calendar)) => {
                 self.schedule_service().put_calendar(caller, name, (**calendar).clone()).await.map(drop)
             }
-            (_, Saved::Notification(..)) => {
+            (_, Saved::Notification { .. }) => {
                 let input = self.notification_in(caller.tenant(), subject, saved).ok_or_else(unreadable)?;
                 self.notification_service().put_notification(caller, name, input).await.map(drop)
             }
@@ -139,7 +142,7 @@ impl<'a> ChangeService<'a> {
                 let rule = AlertRule::from_stored(rule).map_err(|_| unreadable())?;
                 self.alert_service().put_alert(caller, name, rule).await.map(drop)
             }
-            (_, Saved::Hook(hook, credentials)) => {
+            (_, Saved::Hook { hook, credentials }) => {
                 let credentials = self
                     .decrypted(caller.tenant(), subject, &credentials.encrypted)
                     .ok_or_else(unreadable)?;
@@ -152,7 +155,7 @@ impl<'a> ChangeService<'a> {
                     WantedGrant { subject: grant.subject.to_string(), role: grant.role.to_string(), labels };
                 self.access_service().put_grant(caller, name, wanted, roles).await.map(drop)
             }
-            (Subject::Exemption(task, ..), Saved::Exemption(exemption, _)) => {
+            (Subject::Exemption { task, .. }, Saved::Exemption(exemption, _)) => {
                 let change = ExemptionChange::Set((**exemption).clone());
                 self.test_result_service().change_exemption(caller, *task, change).await
             }
@@ -170,7 +173,7 @@ impl<'a> ChangeService<'a> {
             Subject::Alert(name) => self.alert_service().delete_alert(caller, name).await,
             Subject::Hook(name) => self.hook_service().delete_hook(caller, name).await,
             Subject::Grant(name) => self.access_service().revoke_grant(caller, name).await,
-            Subject::Exemption(task, target, _) => {
+            Subject::Exemption { task, target, .. } => {
                 let change = ExemptionChange::End(target.clone());
                 match self.test_result_service().change_exemption(caller, *task, change).await {
                     // The same undo has deleted the task.
@@ -259,11 +262,11 @@ impl<'a> ChangeService<'a> {
             self.task_service().check_restoration(caller, &task.owner, &definition, place)?;
         }
         Ok(match lineage {
-            Some(lineage) => TaskChangeRequest::Restore(
-                Box::new(Draft { task: id, definition, paused: wanted.is_paused || lineage.is_held }),
-                Box::new(lineage),
-                Since,
-            ),
+            Some(lineage) => TaskChangeRequest::Restore {
+                draft: Box::new(Draft { task: id, definition, paused: wanted.is_paused || lineage.is_held }),
+                lineage: Box::new(lineage),
+                since: Since,
+            },
             None => TaskChangeRequest::Update {
                 task: id,
                 version,
@@ -275,12 +278,12 @@ impl<'a> ChangeService<'a> {
 
     /// Where a deleted task has left off. It may have been restored and deleted again since the change.
     fn last_lineage(self, tenant: TenantId, id: TaskId) -> Result<Lineage, ServiceError> {
-        let is_replacement = |event: &Event| matches!(event, Event::Change(event, _) if matches!(**event, ChangeEvent::Replaced(..)));
+        let is_replacement = |event: &Event| matches!(event, Event::Change(event, _) if matches!(**event, ChangeEvent::Replaced { .. }));
         let record = self
             .latest_change_of(tenant, Subject::Task(id), u64::MAX, is_replacement)?
             .ok_or(ServiceError::NoSuchTask)?;
         let Event::Change(event, _) = record.event else { return Err(ServiceError::NoSuchTask) };
-        let ChangeEvent::Replaced(_, Saved::Task(task)) = *event else {
+        let ChangeEvent::Replaced { before: Saved::Task(task), .. } = *event else {
             return Err(ServiceError::NoSuchTask);
         };
         let deletion = self

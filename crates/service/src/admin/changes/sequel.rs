@@ -121,7 +121,8 @@ impl ChangeService<'_> {
         self.each_marked(tenant, &Mark::Change, change.id..u64::MAX, false, &mut |record| {
             // A task that was changed or deleted since is in the state no more as it was.
             if let Event::Change(event, _) = &record.event
-                && let ChangeEvent::Replaced(Subject::Task(id), Saved::Task(then)) = &**event
+                && let ChangeEvent::Replaced { subject: Subject::Task(id), before: Saved::Task(then) } =
+                    &**event
             {
                 successors.add(*id, then.lineage.created_at, &then.definition)?;
             }

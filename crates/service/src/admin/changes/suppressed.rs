@@ -403,7 +403,9 @@ impl<'a> ChangeService<'a> {
             return Ok(());
         }
         self.each_marked(tenant, &mark, change.id..u64::MAX, false, &mut |record| match &record.event {
-            Event::Change(event, _) if let ChangeEvent::Replaced(_, Saved::Task(then)) = &**event => {
+            Event::Change(event, _)
+                if let ChangeEvent::Replaced { before: Saved::Task(then), .. } = &**event =>
+            {
                 task.definition = then.definition.clone();
                 Ok(ControlFlow::Break(()))
             }

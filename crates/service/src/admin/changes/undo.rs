@@ -234,7 +234,7 @@ impl<'a> ChangeService<'a> {
             Subject::Hook(_) => caller.may(Permission::ManageHooks),
             Subject::Grant(_) => caller.may(Permission::ManageTokens),
             Subject::Secret(_) => caller.may(Permission::ManageSecrets),
-            Subject::Exemption(task, ..) => match self.find_task(caller.tenant(), *task) {
+            Subject::Exemption { task, .. } => match self.find_task(caller.tenant(), *task) {
                 Some(task) => caller.may_operate_task(&task),
                 None => {
                     notes.push(format!("{label} is left as it is: its task has been deleted since"));
@@ -244,11 +244,12 @@ impl<'a> ChangeService<'a> {
             _ => caller.may(Permission::ManageNotifications),
         }?;
         let current = self.deps.machine.read(|replica| replica.saved(tenant, subject));
-        let is_locked = match &part.before {
-            Some(Saved::Notification(_, value)) => self.decrypted(caller.tenant(), subject, value).is_none(),
-            Some(Saved::Hook(_, it)) => self.decrypted(caller.tenant(), subject, &it.encrypted).is_none(),
-            _ => false,
+        let encrypted = match &part.before {
+            Some(Saved::Notification { channels, .. }) => Some(channels),
+            Some(Saved::Hook { credentials, .. }) => Some(&credentials.encrypted),
+            _ => None,
         };
+        let is_locked = encrypted.is_some_and(|it| self.decrypted(caller.tenant(), subject, it).is_none());
         // Before format 23, the event for a hook's new URL is the same as that for its creation.
         let was_there = |replica: &ClusterState| {
             replica
@@ -271,7 +272,8 @@ impl<'a> ChangeService<'a> {
             notes.push(format!("{label} is left as it is: {obstacle}"));
             return Ok(None);
         }
-        if let (Some(Saved::Hook(_, now)), Some(Saved::Hook(_, then))) = (&current, &part.before)
+        if let (Some(Saved::Hook { credentials: now, .. }), Some(Saved::Hook { credentials: then, .. })) =
+            (&current, &part.before)
             && self.decrypted(caller.tenant(), subject, &now.encrypted)
                 != self.decrypted(caller.tenant(), subject, &then.encrypted)
         {

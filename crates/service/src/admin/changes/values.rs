@@ -39,7 +39,7 @@ impl ChangeService<'_> {
     /// The name of a part's subject. That of a task is the one that it had.
     #[must_use]
     pub fn name_of(self, caller: &Caller, part: &ChangePart) -> String {
-        if let Subject::Exemption(task, target, _) = &part.subject
+        if let Subject::Exemption { task, target, .. } = &part.subject
             && let Some(task) = self.visible_name(caller, *task)
         {
             return format!("{task}/{target}");
@@ -95,15 +95,15 @@ impl ChangeService<'_> {
                 }
                 definition_json(&definition)
             }
-            (Subject::Limit(ConcurrencyLimit::Pool(_)), Saved::Limit(capacity, _)) => {
+            (Subject::Limit(ConcurrencyLimit::Pool(_)), Saved::Limit { capacity, .. }) => {
                 json!({ "capacity": capacity })
             }
-            (_, Saved::Pool(capacity, members, _)) => json!({ "capacity": capacity, "members": members }),
-            (_, Saved::Limit(capacity, rate)) => {
+            (_, Saved::Pool { capacity, members, .. }) => json!({ "capacity": capacity, "members": members }),
+            (_, Saved::Limit { capacity, rate }) => {
                 json!({ "max_concurrent": capacity, "rate": rate.map(|it| it.to_string()) })
             }
             (_, Saved::Calendar(calendar)) => json!(CalendarBody::from((**calendar).clone())),
-            (_, Saved::Notification(..)) => {
+            (_, Saved::Notification { .. }) => {
                 let NotificationInput { rule, ways } =
                     self.notification_in(caller.tenant(), subject, saved)?;
                 let may_manage = caller.may(Permission::ManageNotifications).is_ok();
@@ -113,7 +113,7 @@ impl ChangeService<'_> {
                 })
             }
             (_, Saved::Alert(rule)) => AlertRule::from_stored(rule).ok()?.into_json(),
-            (_, Saved::Hook(hook, _)) => json!({
+            (_, Saved::Hook { hook, .. }) => json!({
                 "verify": hook.verify.word(), "event": hook.event, "types": hook.types, "sender": hook.sender, "subjects": hook.subjects,
             }),
             (_, Saved::Exemption(it, _)) => match it.until {
@@ -143,7 +143,7 @@ impl ChangeService<'_> {
         subject: &Subject,
         saved: &Saved,
     ) -> Option<NotificationInput> {
-        let Saved::Notification(rule, channel) = saved else { return None };
+        let Saved::Notification { rule, channels: channel } = saved else { return None };
         let ways = serde_json::from_str(&self.decrypted(tenant, subject, channel)?).ok()?;
         Some(NotificationInput { rule: serde_json::from_str(rule.text()?).ok()?, ways })
     }
@@ -162,10 +162,11 @@ impl ChangeService<'_> {
                     .map(|it| it.definition.open_definition().ok().map(|it| definition_json(&it)));
                 one == other
             }
-            [Some(Saved::Notification(rule, one)), Some(Saved::Notification(other_rule, other))] => {
-                rule == other_rule && same_text(one, other)
-            }
-            [Some(Saved::Hook(one, _)), Some(Saved::Hook(other, _))] => one == other,
+            [
+                Some(Saved::Notification { rule, channels: one }),
+                Some(Saved::Notification { rule: other_rule, channels: other }),
+            ] => rule == other_rule && same_text(one, other),
+            [Some(Saved::Hook { hook: one, .. }), Some(Saved::Hook { hook: other, .. })] => one == other,
             [Some(Saved::Grant(one)), Some(Saved::Grant(other))] => {
                 (&one.subject, &one.role, &one.labels) == (&other.subject, &other.role, &other.labels)
             }

@@ -152,7 +152,7 @@ impl TenantExport {
             return Err(broken("they do not lead to its state"));
         }
         writer.step(&ShardStep::Announce(manifest))?;
-        (0..).zip(parts).try_for_each(|(index, part)| writer.step(&ShardStep::Stage(index, part)))?;
+        (0..).zip(parts).try_for_each(|(index, part)| writer.step(&ShardStep::Stage { index, part }))?;
         writer.step(&ShardStep::TakeOver)?;
         writer.finish()
     }

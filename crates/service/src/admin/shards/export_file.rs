@@ -202,7 +202,7 @@ impl<R: Read> ExportReader<R> {
         let mut digest = Sha256::new();
         for expected in 0..manifest.parts {
             match next()? {
-                Some(ShardStep::Stage(index, part)) if index == expected => {
+                Some(ShardStep::Stage { index, part }) if index == expected => {
                     digest.update(decompress_part(&part))
                 }
                 _ => return Err(Inconsistent(DISORDERED)),
@@ -297,7 +297,7 @@ mod tests {
         vec![
             prepare,
             ShardStep::Announce(manifest),
-            ShardStep::Stage(0, parts.remove(0)),
+            ShardStep::Stage { index: 0, part: parts.remove(0) },
             ShardStep::TakeOver,
         ]
     }
@@ -340,7 +340,7 @@ mod tests {
                 },
                 "do not lead",
             ),
-            (2, ShardStep::Stage(0, Sealed::in_clear(vec![1])), "digest"),
+            (2, ShardStep::Stage { index: 0, part: Sealed::in_clear(vec![1]) }, "digest"),
             (3, ShardStep::Finish, "out of order"),
         ] {
             let mut steps = steps();
@@ -353,7 +353,11 @@ mod tests {
     #[test]
     fn a_step_that_no_import_accepts_is_not_written() {
         let mut writer = ExportWriter { to: &mut io::sink(), checksum: Hash::default(), keys: None };
-        assert!(writer.step(&ShardStep::Stage(0, Sealed::in_clear(vec![0; COMMAND_BYTES_MAX]))).is_err());
+        assert!(
+            writer
+                .step(&ShardStep::Stage { index: 0, part: Sealed::in_clear(vec![0; COMMAND_BYTES_MAX]) })
+                .is_err()
+        );
     }
 
     #[test]

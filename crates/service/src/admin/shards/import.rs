@@ -106,7 +106,7 @@ fn check_applied(replica: &ClusterState, request: &ShardRequest) -> Result<(), S
         (ShardStep::Announce(manifest), _) => {
             matches!(replica.place(&request.tenant), Place::Arriving(arrival) if arrival.manifest == Some(*manifest))
         }
-        (ShardStep::Stage(index, _), ArrivalStatus::Staging(parts)) => *index < parts,
+        (ShardStep::Stage { index, .. }, ArrivalStatus::Staging(parts)) => *index < parts,
         _ => false,
     };
     if is_applied {
@@ -142,7 +142,10 @@ impl<'a> ShardService<'a> {
                 return Err(invalid("/epoch", "the first step has no epoch"));
             }
             (
-                ShardStep::Copy { .. } | ShardStep::Announce(_) | ShardStep::Stage(..) | ShardStep::TakeOver,
+                ShardStep::Copy { .. }
+                | ShardStep::Announce(_)
+                | ShardStep::Stage { .. }
+                | ShardStep::TakeOver,
                 epoch,
             ) => {
                 let epoch =

@@ -213,7 +213,7 @@ impl Mover<'_> {
             let Some(part) = parts.get(index as usize) else {
                 return self.send(ShardStep::TakeOver).await.map(drop);
             };
-            status = self.send(ShardStep::Stage(index, part.clone())).await?;
+            status = self.send(ShardStep::Stage { index, part: part.clone() }).await?;
         }
         Ok(())
     }

@@ -69,7 +69,10 @@ impl ShardService<'_> {
             if self.deps.read_models.execution(tenant, execution)?.is_none() {
                 tracing::warn!(tenant = name, %execution, "cancelling an imported execution whose first events were pruned");
                 match self
-                    .execute(&author, Intent::OfTask(task, Request::CancelExecution { execution }))
+                    .execute(
+                        &author,
+                        Intent::OfTask { task, request: Request::CancelExecution { execution } },
+                    )
                     .await
                 {
                     Err(error) if self.deps.machine.read(|state| state.execution(execution).is_some()) => {

@@ -52,7 +52,7 @@ impl TaskNames {
 #[must_use]
 pub fn replaced_definition(event: &Event) -> Option<&Sealed> {
     let Event::Change(change, _) = event else { return None };
-    let ChangeEvent::Replaced(_, Saved::Task(saved)) = &**change else { return None };
+    let ChangeEvent::Replaced { before: Saved::Task(saved), .. } = &**change else { return None };
     Some(&saved.definition)
 }
 

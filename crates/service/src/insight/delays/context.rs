@@ -102,7 +102,7 @@ impl Tracer<'_> {
         let Some(record) = latest.filter(|it| period.from.since(it.header.at) <= RECENT) else {
             return Ok(None);
         };
-        let Some((subject, Some(Saved::Limit(capacity, rate)))) = Subject::set_by(&record.event) else {
+        let Some((subject, Some(Saved::Limit { capacity, rate }))) = Subject::set_by(&record.event) else {
             return Ok(None);
         };
         let field = if matches!(limit, ConcurrencyLimit::Pool(_)) { "capacity" } else { "max_concurrent" };

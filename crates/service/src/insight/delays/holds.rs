@@ -130,7 +130,7 @@ impl<'a> Tracer<'a> {
                     "held",
                     format!("was held, because {} had paused its task with a hold", record.header.actor),
                 )),
-                (_, Some(StartEvent::Calendar(_, state))) if !state.is_open => by_calendar(),
+                (_, Some(StartEvent::Calendar { state, .. })) if !state.is_open => by_calendar(),
                 (Event::CalendarPut { calendar, .. }, _) if calendar.is_enforced() => by_calendar(),
                 _ => None,
             };

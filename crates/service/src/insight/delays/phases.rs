@@ -124,7 +124,9 @@ fn from_events(records: &[Record], needs_acceptance: bool, behalf: Option<&str>)
             Event::TaskScheduled { binding: Some(binding), .. } if binding.options.delay.is_some() => {
                 Phase::Delayed
             }
-            _ if let Some(StartEvent::DelayEnded(..) | StartEvent::Yielded(..)) = event.start_event() => {
+            _ if let Some(StartEvent::DelayEnded { .. } | StartEvent::Yielded { .. }) =
+                event.start_event() =>
+            {
                 Phase::Held(None)
             }
             Event::TaskScheduled { held: true, .. } => Phase::Held(None),

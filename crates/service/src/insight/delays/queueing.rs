@@ -23,10 +23,10 @@ fn describe(note: &WaitNote) -> (&'static str, String) {
     let requirement = &note.line.requirement;
     let (reason, what) = match &note.reason {
         WaitsFor::Gate(limit) => gate_name(limit),
-        WaitsFor::Impossible(limit, _) => {
+        WaitsFor::Impossible { limit, .. } => {
             (gate_name(limit).0, format!("{}, whose capacity was too low", gate_name(limit).1))
         }
-        WaitsFor::Rate(limit, rate) => ("rate", format!("{} (rate: {rate})", gate_name(limit).1)),
+        WaitsFor::Rate { limit, rate } => ("rate", format!("{} (rate: {rate})", gate_name(limit).1)),
         WaitsFor::Task(most) => {
             ("max_concurrent", format!("other executions of its task (max_concurrent: {most})"))
         }
@@ -87,7 +87,7 @@ impl Tracer<'_> {
             );
             let (reason, detail) = describe(note);
             let limit = match &note.reason {
-                WaitsFor::Gate(limit) | WaitsFor::Impossible(limit, _) | WaitsFor::Rate(limit, _) => {
+                WaitsFor::Gate(limit) | WaitsFor::Impossible { limit, .. } | WaitsFor::Rate { limit, .. } => {
                     Some(limit.clone())
                 }
                 _ => None,

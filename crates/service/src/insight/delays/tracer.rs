@@ -314,9 +314,9 @@ impl<'a> Tracer<'a> {
         let past = match step.wait()? {
             Wait::Duration(span) => format!("waited for {span}"),
             Wait::TimeOfDay(second) => format!("waited until {}", Deadline::TimeOfDay(*second)),
-            Wait::Event(event, _) => format!("waited for an event `{}`", event.name),
-            Wait::Task(task, _) => format!("waited for `{}` to succeed", self.task_name(*task)),
-            Wait::Previous(task, ..) => {
+            Wait::Event { event, .. } => format!("waited for an event `{}`", event.name),
+            Wait::Task { task, .. } => format!("waited for `{}` to succeed", self.task_name(*task)),
+            Wait::Previous { task, .. } => {
                 format!("waited for the previous date of `{}`", self.task_name(task.unwrap_or(row.task)))
             }
         };

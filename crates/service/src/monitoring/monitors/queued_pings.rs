@@ -56,7 +56,7 @@ impl MonitorService<'_> {
             Signal::Failed { code } => AttemptOutcome::Failed(failure(code, report.output)),
         };
         let request = Request::CompleteAttempt { execution, token, outcome };
-        self.execute(caller, Intent::OfTask(id, request)).await.map(drop)
+        self.execute(caller, Intent::OfTask { task: id, request }).await.map(drop)
     }
 
     /// The oldest execution of a task that waits for a ping.
@@ -128,7 +128,7 @@ impl MonitorService<'_> {
             return Ok((execution, token));
         }
         let taking = ExecutionClaim { execution, worker: WORKER.into(), lease, since: Since };
-        match self.execute(caller, Intent::OfTask(task, Request::Take(taking))).await?.accepted {
+        match self.execute(caller, Intent::OfTask { task, request: Request::Take(taking) }).await?.accepted {
             Accepted::Leased(leased) => leased.first().copied().ok_or(ServiceError::Behind),
             _ => Err(ServiceError::internal("unexpected response to a ping command")),
         }

@@ -82,7 +82,7 @@ pub(super) fn reason(record: &Record) -> String {
         Event::Resolved { at, reason, .. } => {
             format!("{} closed the occurrence at {at}: {reason}", record.header.actor)
         }
-        event if let Some(StartEvent::Overridden(_, _, reason)) = event.start_event() => reason.to_string(),
+        event if let Some(StartEvent::Overridden { reason, .. }) = event.start_event() => reason.to_string(),
         event if let Some((LeaseEvent::Declined(reason), ..)) = event.lease_event() => reason.to_string(),
         Event::Security(event) => security_reason(event, &record.header.actor),
         _ => String::new(),

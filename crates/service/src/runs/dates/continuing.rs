@@ -31,7 +31,7 @@ impl<'a> DateService<'a> {
         self.check_continuation(caller, task, at)?;
 
         let entry = self.ledger_service().resolve(caller, task, at, reason).await?;
-        let request = DateRequest::Continue(task, entry.day, entry.at);
+        let request = DateRequest::Continue { task, date: entry.day, at: entry.at };
         self.execute_with_key(caller, None, Intent::Shared(request.into())).await?;
         Ok(entry)
     }

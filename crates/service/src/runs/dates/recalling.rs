@@ -70,7 +70,7 @@ impl<'a> DateService<'a> {
         let reader = caller.clone();
         let successes = self
             .offload(caller.tenant(), move |service| service.date_service().successes(&reader, tenant, task));
-        let request = DateRequest::Recall(task, successes.await?.into_iter().collect());
+        let request = DateRequest::Recall { task, successes: successes.await?.into_iter().collect() };
         self.execute_with_key(&caller, None, Intent::Shared(request.into())).await.map(drop)
     }
 

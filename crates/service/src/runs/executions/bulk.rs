@@ -193,7 +193,7 @@ impl<'a> ExecutionService<'a> {
         let page = self.deps.read_models.events(tenant, &query)?;
         let record = page.records.first().filter(|record| record.header.sequence == sequence);
         match record.and_then(|record| BulkEvent::of(&record.event)) {
-            Some(BulkEvent::Advanced(of, outcome, _)) if *of == id => Ok(outcome.clone()),
+            Some(BulkEvent::Advanced { id: of, outcome, .. }) if *of == id => Ok(outcome.clone()),
             _ => Err(ServiceError::Unprepared {
                 reason: "the events of this bulk operation have been pruned; only its counts remain".into(),
             }),
@@ -212,7 +212,7 @@ impl<'a> ExecutionService<'a> {
             caller.may(Permission::OperateTasks)?;
         }
 
-        let request = BulkRequest::Stop(id, format!("{subject} stopped it").into());
+        let request = BulkRequest::Stop { id, reason: format!("{subject} stopped it").into() };
         self.execute(caller, Intent::Shared(request.into())).await?;
         self.visible_operation(caller, id)
     }

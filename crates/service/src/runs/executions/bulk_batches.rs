@@ -177,7 +177,7 @@ impl<'a> ExecutionService<'a> {
         let mut caller =
             Caller::internal(subject, tenant, operation.correlation_id.clone(), Consistency::Local);
         if let Err(reason) = self.add_current_rights(&mut caller.principal, &operation) {
-            let request = BulkRequest::Stop(operation.id, reason.into());
+            let request = BulkRequest::Stop { id: operation.id, reason: reason.into() };
             return self.execute(&caller, Intent::Shared(request.into())).await.map(drop);
         }
 
@@ -194,7 +194,10 @@ impl<'a> ExecutionService<'a> {
                 match service.execution_service().step_for(&caller, &operation, row, as_of).await {
                     Ok(Some(step)) => step,
                     Ok(None) => continue,
-                    Err(error) => (BulkStep::Refuse(row.id, refusal_of(error)?), 2 * REASON_BYTES_MAX),
+                    Err(error) => (
+                        BulkStep::Refuse { execution: row.id, refusal: refusal_of(error)? },
+                        2 * REASON_BYTES_MAX,
+                    ),
                 };
 
             // The steps of a chain share their scheduled time, and are ordered only within a batch.

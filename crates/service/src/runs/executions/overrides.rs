@@ -53,9 +53,9 @@ impl Service {
     pub(crate) fn with_override(&self, retry: Request) -> Request {
         match (retry, self.override_reason.clone()) {
             (Request::RetryExecution(reopening), Some(reason)) => {
-                StartRequest::Retry(reopening, reason).into()
+                StartRequest::Retry { reopening, reason }.into()
             }
-            (Request::RetryRun(run), Some(reason)) => StartRequest::RetryRun(run, reason).into(),
+            (Request::RetryRun(run), Some(reason)) => StartRequest::RetryRun { run, reason }.into(),
             (retry, _) => retry,
         }
     }
@@ -76,8 +76,8 @@ impl<'a> ExecutionService<'a> {
         caller.may_override_calendars()?;
         let task = self.open_task_to_operate(caller, id, false).await?;
 
-        let request = StartRequest::Override(id, reason.into());
-        let committed = self.execute(caller, Intent::OfTask(task, request.into())).await?;
+        let request = StartRequest::Override { execution: id, reason: reason.into() };
+        let committed = self.execute(caller, Intent::OfTask { task, request: request.into() }).await?;
         self.task_service().recorded_execution(caller, committed.index, id).await
     }
 }

@@ -263,7 +263,12 @@ impl<'a> ExecutionService<'a> {
         id: ExecutionId,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
         let task = self.open_task_to_operate(caller, id, true).await?;
-        self.cancel_with(caller, id, Intent::OfTask(task, Request::CancelExecution { execution: id })).await
+        self.cancel_with(
+            caller,
+            id,
+            Intent::OfTask { task, request: Request::CancelExecution { execution: id } },
+        )
+        .await
     }
 
     /// Cancels an execution, and ends its attempts on hosts without waiting for them.

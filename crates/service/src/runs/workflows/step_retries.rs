@@ -197,7 +197,10 @@ impl<'a> WorkflowService<'a> {
             }
             Err(refusal) => return Err(refusal),
         };
-        let intent = Intent::OfTask(run.task, self.with_override(Request::RetryExecution(Box::new(request))));
+        let intent = Intent::OfTask {
+            task: run.task,
+            request: self.with_override(Request::RetryExecution(Box::new(request))),
+        };
         match (self.execute(caller, intent).await, refusal) {
             (
                 Err(ServiceError::Rejected(Rejection::WrongStatus { .. } | Rejection::LostValue(..))),

@@ -169,7 +169,7 @@ impl<'a> ScheduleService<'a> {
         } else {
             Request::Backfill { task, instants, concurrency }
         };
-        let committed = self.execute(caller, Intent::OfTask(task, request)).await?;
+        let committed = self.execute(caller, Intent::OfTask { task, request }).await?;
         Ok(BackfillView {
             is_extra,
             left_out,
@@ -286,7 +286,11 @@ impl<'a> ScheduleService<'a> {
         backfill: CommandId,
     ) -> Result<(), ServiceError> {
         self.task_service()
-            .operate(caller, task, Intent::OfTask(task, Request::CancelBackfill { task, backfill }))
+            .operate(
+                caller,
+                task,
+                Intent::OfTask { task, request: Request::CancelBackfill { task, backfill } },
+            )
             .await
             .map(|_| ())
     }

@@ -372,7 +372,7 @@ fn note(history: &mut Option<TaskHistory>, record: &Record, at: Timestamp) -> Re
     match (&record.event, history) {
         (Event::Change(event, _), Some(history))
             if record.header.at <= at
-                && let ChangeEvent::Restored(..) = **event =>
+                && let ChangeEvent::Restored { .. } = **event =>
         {
             history.deleted_at = None;
         }

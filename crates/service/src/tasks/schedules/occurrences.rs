@@ -26,7 +26,11 @@ impl<'a> ScheduleService<'a> {
         change: OccurrenceOverride,
     ) -> Result<(), ServiceError> {
         self.task_service()
-            .operate(caller, id, Intent::OfTask(id, Request::ChangeOccurrence { task: id, at, change }))
+            .operate(
+                caller,
+                id,
+                Intent::OfTask { task: id, request: Request::ChangeOccurrence { task: id, at, change } },
+            )
             .await
             .map(|_| ())
     }

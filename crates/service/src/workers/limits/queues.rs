@@ -187,7 +187,7 @@ impl<'a> LimitService<'a> {
         priority: u8,
     ) -> Result<Arc<ExecutionRow>, ServiceError> {
         let task = self.execution_service().open_task_to_operate(caller, id, false).await?;
-        let set = Intent::OfTask(task, Request::SetPriority { execution: id, priority });
+        let set = Intent::OfTask { task, request: Request::SetPriority { execution: id, priority } };
         match self.execute(caller, set).await {
             Ok(committed) => self.task_service().recorded_execution(caller, committed.index, id).await,
             Err(ServiceError::NoSuchExecution) => {

@@ -79,7 +79,8 @@ impl ClusterState {
             self.by_date.questions.range((tenant, (0, TaskId(0)))..=(tenant, (u64::MAX, TaskId(0))));
         is_met
             && !self.by_date.unrecalled.contains_key(&(tenant, task))
-            && !questions.any(|((_, (_, other)), it)| *other == task && matches!(it, Question::Success(..)))
+            && !questions
+                .any(|((_, (_, other)), it)| *other == task && matches!(it, Question::Success { .. }))
     }
 
     /// The awaited dates for which the state knows of no unfinished work.

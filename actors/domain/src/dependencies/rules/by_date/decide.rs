@@ -38,7 +38,11 @@ impl ApplyContext<'_> {
                 for plan in plans {
                     if self.replica.by_date.questions.contains_key(&(plan.tenant, (plan.sequence, plan.task)))
                     {
-                        let planned = DateEvent::Planned(plan.task, plan.sequence, plan.answer.clone());
+                        let planned = DateEvent::Planned {
+                            task: plan.task,
+                            sequence: plan.sequence,
+                            answer: plan.answer.clone(),
+                        };
                         self.record(plan.tenant, planned.into());
                     }
                 }
@@ -54,20 +58,26 @@ impl ApplyContext<'_> {
                     }
                 }
             }
-            DateRequest::Recall(task, successes) => {
+            DateRequest::Recall { task, successes } => {
                 check_limit("successes in one command", successes.len(), RECALLED_MAX)?;
                 if self.replica.by_date.unrecalled.contains_key(&(self.tenant, *task)) {
-                    self.record(self.tenant, DateEvent::Recalled(*task, successes.clone()).into());
+                    self.record(
+                        self.tenant,
+                        DateEvent::Recalled { task: *task, successes: successes.clone() }.into(),
+                    );
                 }
             }
-            DateRequest::Continue(task, date, at) => {
+            DateRequest::Continue { task, date, at } => {
                 self.own_task(*task)?;
                 // A date with several occurrences can have the outcome of another one.
                 let day = self.replica.by_date.day((self.tenant, *task), *date);
                 let is_new = self.replica.supports(Capability::RunRoles)
                     && day.is_none_or(|day| !day.continued.contains(at));
                 if is_new || self.replica.outcome_for_date(self.tenant, *task, *date).is_none() {
-                    self.record(self.tenant, DateEvent::Continued(*task, *date, *at).into());
+                    self.record(
+                        self.tenant,
+                        DateEvent::Continued { task: *task, date: *date, at: *at }.into(),
+                    );
                 }
             }
             DateRequest::Rerun(rerun) => self.rerun(rerun)?,
@@ -79,7 +89,7 @@ impl ApplyContext<'_> {
                 let key = (self.tenant, task);
                 let is_owed = self.replica.by_date.day(key, date).is_some_and(|day| day.rerun.is_some());
                 if is_owed || self.replica.chains.graph().chained(self.tenant, task).is_some() {
-                    self.record(self.tenant, DateEvent::GivenUp(task, date, at, since).into());
+                    self.record(self.tenant, DateEvent::GivenUp { task, date, at, since }.into());
                 }
             }
         }
@@ -144,12 +154,12 @@ impl ApplyContext<'_> {
             }
             checked += 1;
             if let Some(task) = self.receiver((run, step), sequence, &mut values, document.size()) {
-                self.record(tenant, DateEvent::Received(task, sequence, (run, step)).into());
+                self.record(tenant, DateEvent::Received { task, sequence, wait: (run, step) }.into());
             }
         }
 
         let after = (checked < listeners.len()).then(|| listeners[checked - 1]);
-        self.record(tenant, DateEvent::Offered(sequence, after).into());
+        self.record(tenant, DateEvent::Offered { sequence, after }.into());
         true
     }
 }

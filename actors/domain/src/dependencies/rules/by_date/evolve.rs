@@ -173,8 +173,13 @@ impl ClusterState {
 
         let result = result.filter(|_| self.is_awaited_by_date(key)).cloned();
         let outcome = StepOutcome { execution: open.id, status: Status::Succeeded, result };
-        let question =
-            Question::Success(origin.occurrence, origin.scheduled_at, outcome, requesters, origin.role.dates);
+        let question = Question::Success {
+            occurrence: origin.occurrence,
+            at: origin.scheduled_at,
+            outcome,
+            requesters,
+            dates: origin.role.dates,
+        };
         self.by_date.questions.insert((open.tenant, (sequence, open.task)), question);
     }
 
@@ -220,7 +225,7 @@ impl ClusterState {
     fn note_fire(&mut self, (tenant, task): TaskKey, at: Timestamp, sequence: u64) {
         for follower in self.chains.graph().followers(tenant, [task]) {
             if self.by_date.is_join((tenant, follower)) {
-                self.by_date.questions.insert((tenant, (sequence, follower)), Question::Fire(task, at));
+                self.by_date.questions.insert((tenant, (sequence, follower)), Question::Fire { task, at });
             }
         }
     }
@@ -229,12 +234,12 @@ impl ClusterState {
         let header = &record.header;
         let tenant = header.tenant;
         match event {
-            DateEvent::Planned(task, sequence, answer) => {
+            DateEvent::Planned { task, sequence, answer } => {
                 let question = self.by_date.questions.remove(&(tenant, (*sequence, *task)));
                 question.into_iter().for_each(|it| self.evolve_answer(record, (tenant, *task), it, answer));
             }
             DateEvent::AtRisk(risk) => self.deadlines.note_warning((tenant, risk.task), risk),
-            DateEvent::Recalled(task, successes) => {
+            DateEvent::Recalled { task, successes } => {
                 self.by_date.unrecalled.remove(&(tenant, *task));
                 for (date, outcome) in successes {
                     // The state keeps no result while nothing depends on it, so the same success is stored again.
@@ -247,7 +252,7 @@ impl ClusterState {
                     }
                 }
             }
-            DateEvent::Continued(task, date, at) => {
+            DateEvent::Continued { task, date, at } => {
                 if self.supports(Capability::RunRoles) {
                     self.by_date.day_mut((tenant, *task), *date).continued.insert(*at);
                 }
@@ -264,7 +269,7 @@ impl ClusterState {
                     Some(&[header.actor.clone()].into()),
                 );
             }
-            DateEvent::RerunStarted(command, rerun, entries) => {
+            DateEvent::RerunStarted { command, rerun, entries } => {
                 let withdraws = rerun.withdraws(entries);
                 for (start, entry) in rerun.starts.iter().zip(entries) {
                     let day = self.by_date.day_mut((tenant, start.task), rerun.date);
@@ -287,13 +292,15 @@ impl ClusterState {
                     self.drop_if_unused((tenant, start.task));
                 }
             }
-            DateEvent::GivenUp(task, date, at, _) => self.give_up((tenant, *task), *date, *at, header.at),
-            DateEvent::Received(_, sequence, (run, step)) => {
+            DateEvent::GivenUp { task, date, at, .. } => self.give_up((tenant, *task), *date, *at, header.at),
+            DateEvent::Received { sequence, wait: (run, step), .. } => {
                 let Some(offer) = self.by_date.offers.get(&(tenant, *sequence)) else { return };
                 self.workflows.receive(*run, *step, offer.document());
             }
-            DateEvent::Offered(sequence, None) => drop(self.by_date.offers.remove(&(tenant, *sequence))),
-            DateEvent::Offered(sequence, after) => {
+            DateEvent::Offered { sequence, after: None } => {
+                drop(self.by_date.offers.remove(&(tenant, *sequence)))
+            }
+            DateEvent::Offered { sequence, after } => {
                 let offer = self.by_date.offers.get_mut(&(tenant, *sequence));
                 offer.into_iter().for_each(|offer| offer.after = *after);
             }
@@ -325,13 +332,13 @@ impl ClusterState {
     fn evolve_answer(&mut self, record: &Record, key: TaskKey, question: Question, answer: &Answer) {
         let exists = self.task(key.0, key.1).is_some();
         match (question, answer) {
-            (Question::Success(_, _, outcome, requesters, dates), Answer::Success(date)) if exists => {
+            (Question::Success { outcome, requesters, dates, .. }, Answer::Success(date)) if exists => {
                 self.by_date.day_mut(key, *date).moved_from =
                     dates.map(|it| it.unmoved).filter(|it| it != date);
                 self.put_outcome(record, key, *date, outcome, Some(&requesters));
                 self.drop_if_unused(key);
             }
-            (Question::Fire(..), &Answer::Due { date, scheduled_at, deadline })
+            (Question::Fire { .. }, &Answer::Due { date, scheduled_at, deadline })
                 if self.by_date.is_join(key) =>
             {
                 self.forget_old_dates(key, record.header.at);
@@ -341,7 +348,7 @@ impl ClusterState {
                     deadline.into_iter().for_each(|due| self.deadlines.expect(key, scheduled_at, due));
                 }
             }
-            (Question::Run(run), Answer::Run(date, times, awaited)) => {
+            (Question::Run(run), Answer::Run { date, times, awaited }) => {
                 self.workflows.set_date(run, *date, times, awaited);
             }
             _ => {}

@@ -216,7 +216,7 @@ impl<'a> Forecast<'a> {
                 _ if !is_certain && open.is_none() => None,
                 (Some(awaited), _) if awaited.need == DateNeed::NoneDue => None,
                 (Some(awaited), _) => Some(Target { task: awaited.task, date: awaited.date, at: None }),
-                (None, Some(Wait::Task(task, _))) => Some(Target { task: *task, date, at: None }),
+                (None, Some(Wait::Task { task, .. })) => Some(Target { task: *task, date, at: None }),
                 (None, _) => None,
             };
             ends.push(awaited.map_or(Estimate::DONE, |target| self.of(target)).then(own));

@@ -128,15 +128,26 @@ pub(crate) struct PendingRerun {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Question {
     /// The task has succeeded in a run that began with this occurrence, at this scheduled time and with these dates.
-    Success(
-        Occurrence,
-        Timestamp,
-        StepOutcome,
-        BTreeSet<Arc<str>>,
-        #[serde(with = "Since::<26>")] Option<RunDates>,
-    ),
+    Success {
+        /// The occurrence with which the run began.
+        occurrence: Occurrence,
+        /// The scheduled time.
+        at: Timestamp,
+        /// The outcome of the task.
+        outcome: StepOutcome,
+        /// The run's requesters.
+        requesters: BTreeSet<Arc<str>>,
+        /// The run's dates.
+        #[serde(with = "Since::<26>")]
+        dates: Option<RunDates>,
+    },
     /// The task is a join, and this one of its ancestors was due at this time.
-    Fire(TaskId, Timestamp),
+    Fire {
+        /// The ancestor.
+        task: TaskId,
+        /// When it was due.
+        at: Timestamp,
+    },
     /// This run of the task has waits that need its date.
     Run(ExecutionId),
 }
@@ -175,8 +186,8 @@ footprint! {
 
 footprint! {
     match Question, 128 {
-        Self::Success(_, _, outcome, requesters, _) => [outcome, requesters],
-        Self::Fire(..) | Self::Run(_) => [],
+        Self::Success { occurrence: _, at: _, outcome, requesters, dates: _ } => [outcome, requesters],
+        Self::Fire { .. } | Self::Run(_) => [],
     }
 }
 

@@ -24,11 +24,11 @@ impl ClusterState {
     pub fn date_plans(&self) -> Vec<DatePlan> {
         let plan = |(&(tenant, (sequence, task)), question): (&super::QuestionKey, &Question)| {
             let answer = match question {
-                Question::Success(.., Some(dates)) => Some(Answer::Success(dates.business)),
-                Question::Success(occurrence, at, ..) => {
+                Question::Success { dates: Some(dates), .. } => Some(Answer::Success(dates.business)),
+                Question::Success { occurrence, at, .. } => {
                     self.date_of(tenant, task, *occurrence, *at).map(Answer::Success)
                 }
-                Question::Fire(fired, at) => self.plan_join(tenant, task, *fired, *at),
+                Question::Fire { task: fired, at } => self.plan_join(tenant, task, *fired, *at),
                 Question::Run(run) => self.execution(*run).and_then(|run| self.plan_run(run)),
             };
             DatePlan { tenant, task, sequence, answer: answer.unwrap_or(Answer::Nothing) }
@@ -106,6 +106,6 @@ impl ClusterState {
         let awaited = steps.filter_map(|(step, planned)| {
             Some((position(step), self.plan_wait(run, planned.step.wait()?, date)?))
         });
-        Some(Answer::Run(date, times.collect(), awaited.collect()))
+        Some(Answer::Run { date, times: times.collect(), awaited: awaited.collect() })
     }
 }

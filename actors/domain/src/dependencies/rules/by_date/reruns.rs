@@ -134,7 +134,7 @@ impl ApplyContext<'_> {
         let mut questions =
             by_date.questions.range((tenant, (0, TaskId(0)))..=(tenant, (u64::MAX, TaskId(0))));
         let is_listed = |task: &TaskId| entries.iter().any(|entry| entry.task == *task);
-        if questions.any(|((_, (_, task)), it)| matches!(it, Question::Success(..)) && is_listed(task))
+        if questions.any(|((_, (_, task)), it)| matches!(it, Question::Success { .. }) && is_listed(task))
             || entries.iter().any(|entry| self.replica.chains.is_due(tenant, entry.task))
             || entries.iter().any(|entry| by_date.due.contains_key(&(tenant, (entry.task, rerun.date))))
         {
@@ -154,7 +154,7 @@ impl ApplyContext<'_> {
             return Err(RerunRejection::Incomplete(self.replica.name_of(tenant, lacking)).into());
         }
 
-        self.record(tenant, DateEvent::RerunStarted(command, rerun.clone(), entries).into());
+        self.record(tenant, DateEvent::RerunStarted { command, rerun: rerun.clone(), entries }.into());
         Ok(())
     }
 

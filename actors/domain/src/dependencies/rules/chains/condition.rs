@@ -7,7 +7,12 @@ use crate::executions::state::Status;
 /// Why a condition cannot be met.
 pub(crate) enum Unmet<Step> {
     /// This step had to succeed, and ended with this status.
-    Unsuccessful(Step, Status),
+    Unsuccessful {
+        /// The step.
+        step: Step,
+        /// The status with which it ended.
+        status: Status,
+    },
     /// A step had to fail, and none did.
     NoneFailed,
 }
@@ -24,7 +29,7 @@ pub(crate) fn verdict<Step>(
             let other = ends.find_map(|(step, status)| {
                 status
                     .filter(|status| *status != Status::Succeeded)
-                    .map(|status| Unmet::Unsuccessful(step, status))
+                    .map(|status| Unmet::Unsuccessful { step, status })
             });
             (other.is_some() || all_ended).then_some(other)
         }

@@ -195,7 +195,7 @@ impl Run {
     fn verdict(&self, after: &After) -> Option<Option<SkipReason>> {
         let ends = after.tasks.iter().map(|task| (*task, self.end_of(*task).map(|end| end.status)));
         Some(verdict(after.condition, ends)?.map(|unmet| match unmet {
-            Unmet::Unsuccessful(task, status) => SkipReason::Unsuccessful { task, status },
+            Unmet::Unsuccessful { step: task, status } => SkipReason::Unsuccessful { task, status },
             Unmet::NoneFailed => SkipReason::NoneFailed,
         }))
     }

@@ -116,7 +116,7 @@ impl ClusterState {
             return Some(Hold::Paused);
         }
         let (name, until) = self.closed_calendar(task).filter(|_| !overrides)?;
-        (!Bug::IgnoredCalendar.is_planted()).then(|| Hold::Calendar(name.clone(), until))
+        (!Bug::IgnoredCalendar.is_planted()).then(|| Hold::Calendar { name: name.clone(), until })
     }
 
     /// Why an open execution may not begin, or may not have its next attempt.
@@ -317,7 +317,9 @@ impl ApplyContext<'_> {
     fn record_calendar_state(&mut self, tenant: TenantId, name: Arc<str>, state: CalendarState) {
         // A record would extend a hash chain that is moving.
         if self.replica.tenant_name(tenant).is_some_and(|it| self.replica.check_resident(it).is_ok()) {
-            self.as_scheduler(|step| step.record(tenant, StartEvent::Calendar(name.clone(), state).into()));
+            self.as_scheduler(|step| {
+                step.record(tenant, StartEvent::Calendar { name: name.clone(), state }.into())
+            });
 
             if !state.is_open && self.replica.queue.has_parked() {
                 let has_rivals =

@@ -36,11 +36,13 @@ impl ApplyContext<'_> {
                     Ok(Accepted::Started(started, Since))
                 })
             }
-            StartRequest::Retry(reopening, reason) => {
+            StartRequest::Retry { reopening, reason } => {
                 self.overriding(Some(reason), &|step| step.retry(reopening))
             }
-            StartRequest::RetryRun(run, reason) => self.overriding(Some(reason), &|step| step.retry_run(run)),
-            StartRequest::Override(id, reason) => {
+            StartRequest::RetryRun { run, reason } => {
+                self.overriding(Some(reason), &|step| step.retry_run(run))
+            }
+            StartRequest::Override { execution: id, reason } => {
                 self.overriding(Some(reason), &|step| step.override_open(*id))
             }
             StartRequest::CatchUp { task, instants, concurrency, as_of, values } => {
@@ -53,7 +55,7 @@ impl ApplyContext<'_> {
                 self.make_up(*task, instants, *concurrency, *as_of, values)
             }
             StartRequest::Fire { items, positions, kind } => self.fire(items, positions, *kind),
-            StartRequest::Hold(task, terms) => self.hold_task(*task, terms),
+            StartRequest::Hold { task, terms } => self.hold_task(*task, terms),
             StartRequest::PlanCalendar { tenant, name, version, state } => {
                 self.plan_calendar(*tenant, name, *version, *state);
                 Ok(Accepted::Done)
@@ -118,7 +120,7 @@ impl ApplyContext<'_> {
         for (position, job) in jobs.iter().enumerate() {
             let joined = joins.get(&position).copied();
             let execution = if let Some(execution) = joined {
-                self.record(self.tenant, StartEvent::Joined(id, execution).into());
+                self.record(self.tenant, StartEvent::Joined { task: id, execution }.into());
                 execution
             } else {
                 if let Some(at) = job.replaces {
@@ -200,7 +202,7 @@ impl ApplyContext<'_> {
         if self.resolved_values(task, job, waiting.scheduled_at) != waiting.parameters().unwrap_or("{}")
             || job.hosts != waiting.options().hosts
         {
-            return Err(StartRejection::KeyConflict(key.clone(), waiting.id).into());
+            return Err(StartRejection::KeyConflict { key: key.clone(), execution: waiting.id }.into());
         }
         let requesters = waiting.binding.as_ref().map(|binding| &binding.requesters);
         let others = requesters.filter(|all| !all.contains(&self.owner())).map_or(0, |all| all.len());
@@ -219,7 +221,7 @@ impl ApplyContext<'_> {
 
     /// Ends the delay of a job. It was accepted, so it waits for its turn whatever the overlap policy is.
     pub(crate) fn end_delay(&mut self, open: &Execution) {
-        self.record(open.tenant, StartEvent::DelayEnded(open.task, open.id).into());
+        self.record(open.tenant, StartEvent::DelayEnded { task: open.task, execution: open.id }.into());
         self.offer_turn(open.id);
     }
 
@@ -250,7 +252,7 @@ impl ApplyContext<'_> {
     pub(super) fn record_override(&mut self, id: ExecutionId, reason: Option<Arc<str>>) {
         let Some(reason) = reason else { return };
         let Some(open) = self.replica.executions.get(&id) else { return };
-        self.record(open.tenant, StartEvent::Overridden(open.task, id, reason).into());
+        self.record(open.tenant, StartEvent::Overridden { task: open.task, execution: id, reason }.into());
         self.offer_turn(id);
     }
 }

@@ -191,33 +191,41 @@ impl ClusterState {
     pub(crate) fn evolve_start(&mut self, record: &Record, event: &StartEvent) {
         let header = &record.header;
         match event {
-            StartEvent::CatchUp(_, backfill) => self.catch_ups.mark(header.tenant, *backfill),
-            StartEvent::BackfillValues(_, backfill, values) => self.set_backfill_values(*backfill, values),
-            StartEvent::PreviousRead(_, id, binding) => self.evolve_previous_read(*id, binding),
+            StartEvent::CatchUp { backfill, .. } => self.catch_ups.mark(header.tenant, *backfill),
+            StartEvent::BackfillValues { backfill, values, .. } => {
+                self.set_backfill_values(*backfill, values)
+            }
+            StartEvent::PreviousRead { execution: id, inputs: binding, .. } => {
+                self.evolve_previous_read(*id, binding)
+            }
             StartEvent::HoldsApplied(None) => self.review_parking(header.tenant),
             StartEvent::HoldsApplied(Some(id)) => self.update_parking(*id),
             StartEvent::Held(task) => self.set_held((header.tenant, *task), true),
-            StartEvent::Calendar(name, state) => self.set_calendar_state(header.tenant, name, Some(*state)),
-            StartEvent::Overridden(_, id, reason) => {
+            StartEvent::Calendar { name, state } => {
+                self.set_calendar_state(header.tenant, name, Some(*state))
+            }
+            StartEvent::Overridden { execution: id, reason, .. } => {
                 self.change_execution(*id, |open| {
                     open.change_options(|it| it.override_reason = Some(reason.clone()))
                 });
                 self.update_parking(*id);
                 self.review_held_run(*id);
             }
-            StartEvent::Joined(_, id) => {
+            StartEvent::Joined { execution: id, .. } => {
                 self.change_execution(*id, |open| {
                     _ = open.binding_mut().requesters.insert(header.actor.clone())
                 });
             }
-            StartEvent::DelayEnded(_, id) => {
+            StartEvent::DelayEnded { execution: id, .. } => {
                 self.change_execution(*id, |open| {
                     open.change_options(|it| it.delay = None);
                     open.restart_timeouts(header.at);
                 });
                 self.update_parking(*id);
             }
-            StartEvent::Yielded(_, id) => self.move_to(&record.event, *id, Stage::Held, |_| {}),
+            StartEvent::Yielded { execution: id, .. } => {
+                self.move_to(&record.event, *id, Stage::Held, |_| {})
+            }
         }
     }
 

@@ -21,10 +21,17 @@ pub(super) enum Obstacle {
     Paused,
     Finished,
     OwnerDisabled,
-    Calendar(Arc<str>, Timestamp),
+    Calendar {
+        /// The calendar's name.
+        name: Arc<str>,
+        /// The earliest time at which it may open.
+        until: Timestamp,
+    },
     Quota(Box<Rejection>),
     Memory(MemoryPressure),
-    Backlog { limit: usize },
+    Backlog {
+        limit: usize,
+    },
 }
 
 impl Obstacle {
@@ -34,8 +41,8 @@ impl Obstacle {
             Self::Finished => Rejection::WrongPhase { phase: "finished".into() },
             Self::OwnerDisabled => Rejection::OwnerDisabled { owner: task.owner.clone(), since: Since },
             // The leader is about to plan the calendar, and the proposer repeats the request.
-            Self::Calendar(_, until) if until <= now => Rejection::Overdue { due: now },
-            Self::Calendar(name, until) => StartRejection::Calendar(name, until).into(),
+            Self::Calendar { until, .. } if until <= now => Rejection::Overdue { due: now },
+            Self::Calendar { name, until } => StartRejection::Calendar(name, until).into(),
             Self::Quota(rejection) => *rejection,
             Self::Memory(pressure) => Rejection::MemoryFull(pressure, Since),
             Self::Backlog { limit } => {
@@ -49,7 +56,7 @@ impl Obstacle {
             Self::Paused => SkipReason::Paused,
             Self::Finished => SkipReason::Exhausted,
             Self::OwnerDisabled => SkipReason::OwnerDisabled { since: Since },
-            Self::Calendar(calendar, _) => SkipReason::Forbidden { calendar },
+            Self::Calendar { name: calendar, .. } => SkipReason::Forbidden { calendar },
             Self::Quota(_) => SkipReason::QuotaReached { since: Since },
             Self::Memory(_) => SkipReason::MemoryFull(Since),
             Self::Backlog { .. } => SkipReason::TooManyOpen,
@@ -60,7 +67,7 @@ impl Obstacle {
         match self {
             Self::Paused | Self::Finished => "the task is paused",
             Self::OwnerDisabled => "the task's owner is disabled",
-            Self::Calendar(..) => "an enforced calendar forbids the task",
+            Self::Calendar { .. } => "an enforced calendar forbids the task",
             Self::Quota(_) => "the tenant is at its quota of open executions",
             Self::Memory(_) => "the memory limit is exceeded, so they wait for the task's open executions",
             Self::Backlog { .. } => "the task has too many open executions",
@@ -91,9 +98,9 @@ impl ClusterState {
                 },
                 Rule::Hold if self.is_held(task) => Some(Obstacle::Paused),
                 Rule::Owner if self.has_disabled_owner(task) => Some(Obstacle::OwnerDisabled),
-                Rule::Calendar if !overrides => {
-                    self.closed_calendar(task).map(|(name, until)| Obstacle::Calendar(name.clone(), until))
-                }
+                Rule::Calendar if !overrides => self
+                    .closed_calendar(task)
+                    .map(|(name, until)| Obstacle::Calendar { name: name.clone(), until }),
                 Rule::Quota if count > 0 => {
                     self.check_open_quota(task.tenant, count).err().map(|it| Obstacle::Quota(Box::new(it)))
                 }

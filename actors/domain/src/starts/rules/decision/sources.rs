@@ -330,7 +330,7 @@ impl ApplyContext<'_> {
             }
         };
         if follows_key || follows_turn {
-            self.record(open.tenant, StartEvent::Yielded(open.task, id).into());
+            self.record(open.tenant, StartEvent::Yielded { task: open.task, execution: id }.into());
         }
         self.record_override(id, self.override_reason.clone());
     }

@@ -259,7 +259,9 @@ impl ApplyContext<'_> {
 
         let queued = self.rivals(task).filter(|open| open.stage == Stage::Queued);
         for id in Vec::from_iter(queued.map(|open| open.id)) {
-            self.as_scheduler(|step| step.record(key.0, StartEvent::Yielded(key.1, id).into()));
+            self.as_scheduler(|step| {
+                step.record(key.0, StartEvent::Yielded { task: key.1, execution: id }.into())
+            });
         }
         self.release(key, next, cause);
     }

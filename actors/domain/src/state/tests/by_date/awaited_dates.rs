@@ -83,7 +83,7 @@ fn a_resolved_occurrence_holds_a_wait_until_an_operator_continues() {
     world.client(resolve.into()).expect("resolved");
     assert!(!world.is_released(STATEMENTS));
 
-    world.client(DateRequest::Continue(PRICES, Day(0), at).into()).expect("continued");
+    world.client(DateRequest::Continue { task: PRICES, date: Day(0), at }.into()).expect("continued");
     assert!(world.is_released(STATEMENTS));
 }
 

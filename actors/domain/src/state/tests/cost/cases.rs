@@ -342,7 +342,8 @@ impl Case {
             let expression = self.expression(&["event.payload".to_owned()], true);
             let event = AwaitedEvent { name: "push".into(), filter: BTreeMap::new(), expression };
             step.work = Wait::WORK;
-            step.options.change(|options| options.wait = Some(Box::new(Wait::Event(event, SPAN_MAX))));
+            step.options
+                .change(|options| options.wait = Some(Box::new(Wait::Event { event, within: SPAN_MAX })));
         }
     }
 

@@ -159,7 +159,8 @@ fn hosts() -> Vec<Case> {
         }),
         Case::new("instances of agents", |world, item| {
             let report = InstanceReport::of(Instance::new(1, None, Span(1), sentence(item).into()));
-            let request = InstanceRequest::Report((world.tenant(), item.name().into()), Some(report));
+            let request =
+                InstanceRequest::Report { agent: (world.tenant(), item.name().into()), report: Some(report) };
             world.scheduler(Request::Agent(AgentRequest::Instance(request, Since), Since)).expect("accepted");
         })
         .after(|world, item| world.add_agent(&item.name())),

@@ -333,12 +333,17 @@ fn dates() -> Vec<Case> {
         .after(define_join),
         Case::new("dates with waits to end", |world, item| {
             world.begin(
-                DateRequest::Continue(item.task(), Day::in_utc(Timestamp(world.now)), Timestamp(0)).into(),
+                DateRequest::Continue {
+                    task: item.task(),
+                    date: Day::in_utc(Timestamp(world.now)),
+                    at: Timestamp(0),
+                }
+                .into(),
             );
         })
         .after(|world, item| {
             world.define(item.task(), &manual());
-            let waiting = workflow(vec![wait(Awaited::Task(item.task(), Span::hours(1)))]);
+            let waiting = workflow(vec![wait(Awaited::Task { task: item.task(), within: Span::hours(1) })]);
             world.start_job(TaskId(item.task().0 + 1_000), &waiting, NewJob::default());
             world.answer_dates();
         }),
@@ -354,7 +359,7 @@ fn dates() -> Vec<Case> {
 
 fn awaiting_event() -> Definition {
     let event = AwaitedEvent { name: "paid".into(), filter: [].into(), expression: None };
-    workflow(vec![wait(Awaited::Event(event, Span::hours(1)))])
+    workflow(vec![wait(Awaited::Event { event, within: Span::hours(1) })])
 }
 
 fn requests() -> Vec<Case> {

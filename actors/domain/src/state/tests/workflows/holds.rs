@@ -44,7 +44,9 @@ fn approved_work_waits_for_the_end_of_a_freeze_and_then_runs_through_the_next() 
 #[test]
 fn a_frozen_run_can_be_overridden_and_cleans_up_when_it_is_cancelled() {
     let (mut world, run) = approved_in_a_freeze();
-    world.client(StartRequest::Override(run, "urgent".into()).into()).expect("overridden");
+    world
+        .client(StartRequest::Override { execution: run, reason: "urgent".into() }.into())
+        .expect("overridden");
     assert_eq!(world.open_steps(), "migrate");
 
     let (mut world, execution) = approved_in_a_freeze();

@@ -43,7 +43,7 @@ impl ClusterState {
         let name = &event.tenant;
         self.note_takeover(chain, event);
         match &event.fact {
-            ShardFact::Renamed(number, new) => {
+            ShardFact::Renamed { number, name: new } => {
                 if let Some(tenant) = self.tenants.get_mut(number.0 as usize) {
                     self.tenant_numbers.remove(&std::mem::replace(&mut tenant.name, new.clone()));
                     self.tenant_numbers.insert(new.clone(), *number);

@@ -81,7 +81,7 @@ impl ClusterState {
             let timetable = Timetable::of(task, self.calendars().named_by(task)).ok()?;
             plan::gap(task, self.revision(task), &timetable, task.updated_at)
         });
-        ShardStep::Forgo(until, gaps.take(FIRES_PER_COMMAND_MAX).collect(), Since)
+        ShardStep::Forgo { until, gaps: gaps.take(FIRES_PER_COMMAND_MAX).collect(), since: Since }
     }
 }
 

@@ -312,7 +312,7 @@ impl ApplyContext<'_> {
             ShardStep::Assign(shard) => return Ok(self.assign(name, shard)),
             ShardStep::Relocate { shard, left_in } => return Ok(self.relocate(request, shard, *left_in)),
             ShardStep::Resume { with_tasks } => self.resume_import(name, *with_tasks),
-            ShardStep::Forgo(until, gaps, _) => self.forgo_imported_work(name, *until, gaps),
+            ShardStep::Forgo { until, gaps, .. } => self.forgo_imported_work(name, *until, gaps),
             ShardStep::Start(to) => self.start_move(name, request.epoch, to),
             _ if request.epoch < epoch => Err(ShardRejection::WrongEpoch(epoch).into()),
             ShardStep::Prepare { from, begin, format } => {
@@ -359,11 +359,15 @@ impl ApplyContext<'_> {
         if let Some(deleted) = self.replica.tenant_number(name) {
             self.retire_chain(name, deleted);
         }
-        self.record_move(TenantId::CLUSTER, name, ShardFact::Renamed(number, name.clone()));
+        self.record_move(TenantId::CLUSTER, name, ShardFact::Renamed { number, name: name.clone() });
     }
 
     fn retire_chain(&mut self, name: &Arc<str>, number: TenantId) {
-        self.record_move(TenantId::CLUSTER, name, ShardFact::Renamed(number, shard::copy_name(number, name)));
+        self.record_move(
+            TenantId::CLUSTER,
+            name,
+            ShardFact::Renamed { number, name: shard::copy_name(number, name) },
+        );
     }
 
     fn active_number(&self, name: &Arc<str>) -> Result<TenantId, Rejection> {

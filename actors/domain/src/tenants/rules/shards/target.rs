@@ -110,7 +110,7 @@ impl ApplyContext<'_> {
                 self.record_move(TenantId::CLUSTER, name, ShardFact::Announced(*manifest));
             }
             (
-                ShardStep::Stage(index, part),
+                ShardStep::Stage { index, part },
                 Place::Arriving(Arrival { number, manifest: Some(manifest), .. }),
             ) => {
                 check_limit("bytes in one part", part.open().map_or(usize::MAX, <[u8]>::len), PART_BYTES)?;

@@ -61,9 +61,9 @@ pub(super) fn steps(other: &str) -> Vec<Kind> {
     kinds!(steps_of {
         (Some(Wait::Duration(_)), ..) => wait(json!({ "duration": "12h" })),
         (Some(Wait::TimeOfDay(_)), ..) => wait(json!({ "until": "23:00" })),
-        (Some(Wait::Event(..)), ..) => wait(json!({ "event": "never", "within": "12h" })),
-        (Some(Wait::Task(..)), ..) => wait(json!({ "task": other, "within": "12h" })),
-        (Some(Wait::Previous(..)), ..) => wait(json!({ "task": other, "date": "previous", "within": "12h" })),
+        (Some(Wait::Event { .. }), ..) => wait(json!({ "event": "never", "within": "12h" })),
+        (Some(Wait::Task { .. }), ..) => wait(json!({ "task": other, "within": "12h" })),
+        (Some(Wait::Previous { .. }), ..) => wait(json!({ "task": other, "date": "previous", "within": "12h" })),
         (None, Some(_), _) => json!({ "action": job, "poll": { "every": "1h", "within": "12h" } }),
         (None, None, StepWork::Approval(_)) => json!({ "approval": {} }),
         (None, None, StepWork::Call(..)) => json!({ "call": { "task": other } }),

@@ -110,7 +110,7 @@ fn on_an_occurrence(node: &TestNode, task: TaskId, choices: &mut Choices) -> Opt
         OccurrenceOverride::Move { to },
         OccurrenceOverride::Restore,
     ]);
-    Some(Intent::OfTask(task, Request::ChangeOccurrence { task, at, change }))
+    Some(Intent::OfTask { task, request: Request::ChangeOccurrence { task, at, change } })
 }
 
 /// Completes some of the running executions.

@@ -81,8 +81,15 @@ impl InstanceExchange<'_> {
         let overdue: Vec<_> = overdue.filter(|_| !Bug::UnenforcedTimeout.is_planted()).collect();
         let accepts = self.accepts.chunks(AGENT_CHANGES_PER_COMMAND_MAX);
         accepts
-            .map(|ids| InstanceRequest::Accept(self.agent.clone(), report.instance.id, ids.to_vec()))
-            .chain((!overdue.is_empty()).then(|| InstanceRequest::Overdue(self.agent.clone(), overdue)))
+            .map(|ids| InstanceRequest::Accept {
+                agent: self.agent.clone(),
+                instance: report.instance.id,
+                attempts: ids.to_vec(),
+            })
+            .chain(
+                (!overdue.is_empty())
+                    .then(|| InstanceRequest::Overdue { agent: self.agent.clone(), attempts: overdue }),
+            )
             .map(request)
             .collect()
     }
@@ -155,7 +162,12 @@ impl AgentService<'_> {
         if !has_changes && refusal().is_none() {
             return Ok(None);
         }
-        let report = || request(InstanceRequest::Report(exchange.agent.clone(), exchange.report.clone()));
+        let report = || {
+            request(InstanceRequest::Report {
+                agent: exchange.agent.clone(),
+                report: exchange.report.clone(),
+            })
+        };
         let part = BatchPart { requests: Vec::from_iter(has_changes.then(report)), ..BatchPart::default() };
         self.await_applied(self.gateway.batcher.submit(part).await?.index).await?;
         Ok(refusal())
