@@ -263,7 +263,7 @@ impl Archive {
     }
 
     /// Reads blocks fetched from a running node into a storage at `place`, which is dropped with the archive.
-    /// `base` is the node's compaction snapshot, if older events were pruned.
+    /// `snapshot` is the node's compaction snapshot, if older events were pruned.
     #[must_use]
     pub fn fetched(
         storage: Arc<dyn Storage>,

@@ -47,7 +47,7 @@ pub(crate) fn first_of_block(key: &[u8]) -> Option<(TenantId, u64)> {
     Some((tenant, u64::from_be_bytes(first.try_into().ok()?)))
 }
 
-/// A tenant's key for a numbered item: a quarter of an hour, or a log stride.
+/// A tenant's key for a numbered item: a quarter hour, or a log stride.
 pub(crate) fn numbered(tenant: TenantId, number: u64) -> Vec<u8> {
     let mut key = scope(tenant);
     key.extend_from_slice(&number.to_be_bytes());

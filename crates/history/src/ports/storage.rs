@@ -80,7 +80,7 @@ pub enum Tree {
     RunExecutions,
     /// Counts for the statistics.
     Statistics,
-    /// Execution outcomes by (tenant, quarter of an hour), and the caches of reports.
+    /// Execution outcomes by (tenant, quarter hour), and the caches of reports.
     QuarterHours,
     /// The position of each projection.
     Checkpoints,

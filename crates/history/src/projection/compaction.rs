@@ -1,4 +1,4 @@
-//! The compaction snapshot (the *base*) of a pruned event log: the result of the pruned records.
+//! The compaction snapshot of a pruned event log: the result of the pruned records.
 //!
 //! It holds the replicated state at one log index, plus the read models that cannot be rebuilt from later
 //! records: statistics, open executions and ledgers. Replays, read model rebuilds, and nodes that fetch the log start

@@ -380,8 +380,8 @@ impl Projections {
         failures(&self.0.models, &*self.0.storage, tenant, first_at(from)..first_at(to), limit)
     }
 
-    /// Returns the metrics of a tenant's executions scheduled in `from..to`, per quarter of an hour with its
-    /// start time. The first and last quarter are included in full.
+    /// Returns the metrics of a tenant's executions scheduled in `from..to`, per quarter hour with its
+    /// start time. The first and last quarter hour are included in full.
     ///
     /// # Errors
     /// As [`Projections::execution`].

@@ -1,10 +1,10 @@
-//! The rollups of quarters of an hour whose executions still change.
+//! The rollups of quarter hours whose executions still change.
 //!
-//! A [stored rollup](super::rollup_cache) of such a quarter is outdated at once, and each reader would build it from all
-//! executions again. Folding therefore updates it in memory, and stores it when the quarter is quiet or the node stops.
+//! A [stored rollup](super::rollup_cache) of such a quarter hour is outdated at once, and each reader would build it from all
+//! executions again. Folding therefore updates it in memory, and stores it when the quarter hour is quiet or the node stops.
 //!
-//! Invariant: a live rollup has seen every change of its quarter. It starts with an empty quarter, or from a stored
-//! rollup that is current. Any other quarter, such as the one in which the node crashed, is left to its readers.
+//! Invariant: a live rollup has seen every change of its quarter hour. It starts with an empty quarter hour, or from a stored
+//! rollup that is current. Any other quarter hour, such as the one in which the node crashed, is left to its readers.
 
 use std::collections::BTreeMap;
 
@@ -23,17 +23,17 @@ use crate::ports::{Storage, Write};
 pub const LIVE_ROLLUP_TASKS_MAX: usize = 5_000;
 /// The most tasks in all of them. Each takes about 1 KB.
 const ALL_TASKS_MAX: usize = 20_000;
-/// A past quarter without changes for this long is stored.
+/// A past quarter hour without changes for this long is stored.
 const QUIET: Span = Span::minutes(1);
 
-/// A tenant and the start of a quarter.
+/// A tenant and the start of a quarter hour.
 type Key = (TenantId, Timestamp);
 
 #[derive(Debug)]
 struct LiveRollup {
     tasks: BTreeMap<TaskId, Rollup>,
     changed_at: Timestamp,
-    /// The quarter's metrics as of the last flush, against which readers check the stored rollup.
+    /// The quarter hour's metrics as of the last flush, against which readers check the stored rollup.
     quarter_hour: ExecutionAggregates,
     /// Whether it went into a batch, and has not changed since.
     is_flushing: bool,
@@ -48,7 +48,7 @@ pub(super) struct LiveRollups {
 }
 
 impl LiveRollups {
-    /// Starts to follow a quarter that is about to change, if that is possible.
+    /// Starts to follow a quarter hour that is about to change, if that is possible.
     pub(super) fn follow(
         &mut self,
         key: Key,
@@ -62,7 +62,7 @@ impl LiveRollups {
 
         let (tenant, from) = key;
         let tasks = if quarter_hour.is_empty() {
-            // An older quarter may have been pruned, and a backfill would fill the memory with them.
+            // An older quarter hour may have been pruned, and a backfill would fill the memory with them.
             (now.since(from.plus(QUARTER_HOUR)) < QUARTER_HOUR).then(BTreeMap::new)
         } else {
             let tasks_max = ALL_TASKS_MAX.saturating_sub(self.task_count).min(LIVE_ROLLUP_TASKS_MAX);
@@ -97,7 +97,7 @@ impl LiveRollups {
         Some(&self.rollups.get(&key)?.tasks)
     }
 
-    /// Records the metrics with which a quarter is being written.
+    /// Records the metrics with which a quarter hour is being written.
     pub(super) fn note_quarter_hour(&mut self, key: Key, quarter_hour: &ExecutionAggregates) {
         if let Some(live) = self.rollups.get_mut(&key) {
             live.quarter_hour.clone_from(quarter_hour);

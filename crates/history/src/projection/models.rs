@@ -40,7 +40,7 @@ pub(super) struct Models {
     pub(super) summaries: Summaries,
     /// They have their own positions, and are flushed separately.
     pub(super) ledgers: Ledgers,
-    /// Whether the storage has no quarters yet.
+    /// Whether the storage has no quarter hours yet.
     lacks_quarter_hours: bool,
     folded: BTreeMap<TenantId, Checkpoint>,
     dirty: BTreeSet<TenantId>,
@@ -76,7 +76,7 @@ impl Models {
         for tree in Tree::DERIVED {
             let marker = storage.get(tree, keys::MARKER)?;
             if tree == Tree::QuarterHours && marker.is_none() {
-                // An earlier release had no quarters. Aggregating the stored executions is much faster than a
+                // An earlier release had no quarter hours. Aggregating the stored executions is much faster than a
                 // full rebuild.
                 models.lacks_quarter_hours = true;
             } else if tree == Tree::Summaries && marker.is_none() {

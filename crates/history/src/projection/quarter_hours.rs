@@ -1,7 +1,7 @@
-//! A tenant's execution metrics per quarter of an hour. A month is about three thousand rows, however many
+//! A tenant's execution metrics per quarter hour. A month is about three thousand rows, however many
 //! executions ran.
 //!
-//! Every time zone's UTC offset is a multiple of 15 minutes, so any zone's days are made of whole quarters.
+//! Every time zone's UTC offset is a multiple of 15 minutes, so any zone's days are made of whole quarter hours.
 
 use std::collections::btree_map::Entry as Slot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,15 +22,15 @@ use crate::persistence::failure::Failure;
 use crate::persistence::keys;
 use crate::ports::{Storage, Tree, Write};
 
-/// The length of a quarter.
+/// The length of a quarter hour.
 pub const QUARTER_HOUR: Span = Span::minutes(15);
 /// Rows per storage scan.
 const SCAN_BATCH: usize = 1_024;
 
-/// A tenant and the number of a quarter of an hour, counted from 1970.
+/// A tenant and the number of a quarter hour, counted from 1970.
 type Key = (TenantId, u64);
 
-/// The quarters that changed since they were written.
+/// The quarter hours that changed since they were written.
 #[derive(Debug, Default)]
 pub(super) struct QuarterHours {
     changed: BTreeMap<Key, ExecutionAggregates>,
@@ -38,16 +38,16 @@ pub(super) struct QuarterHours {
     pub(super) live: LiveRollups,
 }
 
-/// The quarters that went into a batch.
+/// The quarter hours that went into a batch.
 #[derive(Debug)]
 pub(super) struct QuarterHoursFlush(BTreeSet<Key>);
 
-/// Returns the number of the quarter that contains a time.
+/// Returns the number of the quarter hour that contains a time.
 fn number(at: Timestamp) -> u64 {
     u64::try_from(at.0).unwrap_or(0) / QUARTER_HOUR.0
 }
 
-/// Returns the start of the quarter with this number.
+/// Returns the start of the quarter hour with this number.
 fn begin(number: u64) -> Timestamp {
     Timestamp(0).plus(Span(number * QUARTER_HOUR.0))
 }
@@ -60,7 +60,7 @@ impl QuarterHours {
         quarter_hours
     }
 
-    /// Aggregates all stored and in-memory executions, for a storage that has no quarters.
+    /// Aggregates all stored and in-memory executions, for a storage that has no quarter hours.
     pub(super) fn aggregate_all(
         storage: &dyn Storage,
         in_memory: impl Iterator<Item = Arc<ExecutionRow>>,
@@ -133,13 +133,13 @@ impl QuarterHours {
         QuarterHoursFlush(flushing)
     }
 
-    /// Evicts written quarters that have not changed since.
+    /// Evicts written quarter hours that have not changed since.
     pub(super) fn flushed(&mut self, flush: &QuarterHoursFlush) {
         self.live.flushed();
         flush.0.iter().filter(|key| !self.dirty.contains(key)).for_each(|key| drop(self.changed.remove(key)));
     }
 
-    /// Returns the non-empty quarters that overlap a time range with their start times, oldest first.
+    /// Returns the non-empty quarter hours that overlap a time range with their start times, oldest first.
     pub(super) fn between(
         &self,
         storage: &dyn Storage,
@@ -161,7 +161,7 @@ impl QuarterHours {
         Ok(found.into_iter().map(|(number, aggregates)| (begin(number), aggregates)).collect_tree())
     }
 
-    /// Adds to a batch the removal of up to `limit` quarters that ended before a cutoff, except those with
+    /// Adds to a batch the removal of up to `limit` quarter hours that ended before a cutoff, except those with
     /// pending changes.
     pub(super) fn remove_before(
         &self,
@@ -183,7 +183,7 @@ impl QuarterHours {
     }
 }
 
-/// The rows of a tenant's quarters in a range, in order.
+/// The rows of a tenant's quarter hours in a range, in order.
 fn stored(
     storage: &dyn Storage,
     tenant: TenantId,

@@ -1,10 +1,10 @@
-//! Stored rollups: each task's metrics per quarter of an hour, hour, four hours and day.
+//! Stored rollups: each task's metrics per quarter hour, hour, four hours and day.
 //!
 //! A time range is covered by the longest rollups that fit in it, so reading it costs the same however many
 //! executions ran. Rollups are a cache, built in the background or by their first reader, so data of any
-//! release needs no migration. Those of recent quarters are [kept up to date](super::live_rollups).
+//! release needs no migration. Those of recent quarter hours are [kept up to date](super::live_rollups).
 //!
-//! Invariant: a rollup stores the sum of the [quarters](super::quarter_hours) that it was built from, and is used
+//! Invariant: a rollup stores the sum of the [quarter hours](super::quarter_hours) that it was built from, and is used
 //! only while they still have that sum. An execution that ends late, is retried or is pruned changes it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +44,7 @@ const PAGE: usize = 1_000;
 const TASKS_PER_CHUNK: usize = 256;
 /// Maximum size of a decoded value.
 const BYTES_MAX: usize = 16 << 20;
-/// Caches share the tree of the quarters, under a prefix that no tenant's key has. A release without them
+/// Caches share the tree of the quarter hours, under a prefix that no tenant's key has. A release without them
 /// never reads those keys, whereas it would reject a journal that names an unknown tree.
 const TREE: Tree = Tree::QuarterHours;
 const KEY_PREFIX: &[u8] = b"cache";
@@ -75,7 +75,7 @@ enum Piece {
 struct Period {
     level: usize,
     from: Timestamp,
-    /// The sum of its quarters now.
+    /// The sum of its quarter hours now.
     quarter_hours: ExecutionAggregates,
 }
 
@@ -195,7 +195,7 @@ fn rows_of(key: &[u8], header: &Header, chunks: &[Vec<u8>]) -> Vec<Write> {
     rows.map(|(key, value)| Write { tree: TREE, key, value: Some(value) }).collect()
 }
 
-/// The rows of a quarter's rollup, unless it is too small to have one.
+/// The rows of a quarter hour's rollup, unless it is too small to have one.
 pub(super) fn rows_of_quarter_hour(
     tenant: TenantId,
     from: Timestamp,
@@ -208,7 +208,7 @@ pub(super) fn rows_of_quarter_hour(
     let mut header =
         Header { quarter_hours: quarter_hour.clone(), total: Rollup::default(), has_tasks: true };
     tasks.values().for_each(|task| header.total.join(task));
-    // A quarter only gains tasks, so this overwrites every chunk of an earlier rollup.
+    // A quarter hour only gains tasks, so this overwrites every chunk of an earlier rollup.
     rows_of(&rollup_key(tenant, QUARTER_HOUR_LEVEL, from), &header, &chunks_of(tasks))
 }
 
@@ -223,7 +223,7 @@ fn load_header(
     Ok(header.filter(|header| header.quarter_hours == *quarter_hours))
 }
 
-/// Reads the tasks of a quarter's rollup, if it is current and has at most `tasks_max`.
+/// Reads the tasks of a quarter hour's rollup, if it is current and has at most `tasks_max`.
 pub(super) fn load_quarter_hour(
     storage: &dyn Storage,
     tenant: TenantId,
@@ -259,7 +259,7 @@ fn collect_chunk(mut chunk: &[u8], collector: &mut RollupCollector<'_>) -> Resul
 }
 
 impl Projections {
-    /// Adds a tenant's executions scheduled in `from..to` to a collector. Parts of quarters of an hour are
+    /// Adds a tenant's executions scheduled in `from..to` to a collector. Parts of quarter hours are
     /// read individually; missing and outdated rollups are built.
     ///
     /// # Errors
@@ -274,7 +274,7 @@ impl Projections {
         self.collect_from_level(tenant, self.widened(tenant, range)?, 0, collector).await
     }
 
-    /// Extends a range to the end of its last quarter if that adds no execution, as when it includes the present.
+    /// Extends a range to the end of its last quarter hour if that adds no execution, as when it includes the present.
     fn widened(&self, tenant: TenantId, (from, to): Window) -> Result<Window, Failure> {
         let is_empty = |from, to| {
             let query = ExecutionQuery { from: Some(from), to: Some(to), ..ExecutionQuery::newest(1) };
@@ -282,7 +282,7 @@ impl Projections {
         };
         let last = to.floor(QUARTER_HOUR);
         let end = last.plus(QUARTER_HOUR);
-        // The rest of a pruned quarter only seems empty: its rollup still counts the executions.
+        // The rest of a pruned quarter hour only seems empty: its rollup still counts the executions.
         let adds_none = from <= last && last < to && is_empty(to, end)? && !is_empty(last, to)?;
         Ok((from, if adds_none { end } else { to }))
     }
@@ -467,8 +467,8 @@ impl Projections {
         Ok(false)
     }
 
-    /// For tests at sizes that cannot be executed: stores the quarters and rollups of whole days in which
-    /// every quarter of an hour had the executions of `quarter`.
+    /// For tests at sizes that cannot be executed: stores the quarter hours and rollups of whole days in which
+    /// every quarter hour had the executions of `quarter hour`.
     ///
     /// # Errors
     /// [`Failure`] if the storage fails.

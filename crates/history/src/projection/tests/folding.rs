@@ -26,7 +26,7 @@ proptest! {
     fn models_that_were_cleared_are_built_again_byte_for_byte(numbers in numbers(), which in 0..8_usize) {
         let (world, storage) = folded(|world| world.play(&numbers));
         let rebuilt = storage.copy();
-        // Missing quarters are aggregated from executions instead of triggering a rebuild.
+        // Missing quarter hours are aggregated from executions instead of triggering a rebuild.
         let which = if Tree::DERIVED[which] == Tree::QuarterHours { Tree::Checkpoints } else { Tree::DERIVED[which] };
         rebuilt.clear(which).expect("memory");
         local(async {
@@ -98,7 +98,7 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// By quarter of an hour, by task, and one by one, whether in memory or stored.
+    /// By quarter hour, by task, and one by one, whether in memory or stored.
     #[test]
     fn metrics_are_the_same_however_they_are_aggregated(numbers in numbers(), cut in 0..160_usize) {
         local(async {
@@ -135,7 +135,7 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// As at the first start after upgrading from a release without quarters.
+    /// As at the first start after upgrading from a release without quarter hours.
     #[test]
     fn missing_quarters_are_aggregated_from_the_executions(numbers in numbers(), kept in 0..8_usize) {
         let (world, storage) = folded(|world| world.play(&numbers));

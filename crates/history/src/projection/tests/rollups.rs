@@ -1,4 +1,4 @@
-//! The rollups of quarters of an hour that still change.
+//! The rollups of quarter hours that still change.
 
 use escapement_base::identifier::{Incarnation, NodeId};
 use escapement_base::timestamp::{Span, Timestamp};
@@ -63,7 +63,7 @@ fn an_attempt_that_did_not_start_leaves_no_maximum_behind() {
             Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens");
         world.join(1);
         world.create("acme", 1, &definition());
-        // A smaller quarter has no rollup.
+        // A smaller quarter hour has no rollup.
         for _ in 0..300 {
             world.fire(ACME, 1, 0);
             world.complete_all();
