@@ -146,15 +146,6 @@ impl OpenId {
         Ok(UserClaims { id_token: claims.all, userinfo: Map::new() })
     }
 
-    /// Maps claims to a user.
-    ///
-    /// # Errors
-    /// [`OidcUserError::NoClaim`] and [`OidcUserError::NoRole`].
-    pub fn user_of(&self, claims: &UserClaims, custom: &CustomRoles) -> Result<OidcUser, OidcUserError> {
-        let user = self.member_of(claims, custom)?.0;
-        if user.roles.is_empty() { Err(self.no_role()) } else { Ok(user) }
-    }
-
     /// The error for a user who has neither a role nor a grant.
     #[must_use]
     pub fn no_role(&self) -> OidcUserError {
@@ -242,7 +233,8 @@ mod tests {
         crate::install_jwt_provider();
         let token = jsonwebtoken::encode(&Header::default(), &claims, &key).expect("signs");
         let keys = Keys::from_bytes(SECRET).expect("a key");
-        provider.user_of(&provider.verified_claims(&keys, &token, "n", NOW)?, &CustomRoles::default())
+        let claims = provider.verified_claims(&keys, &token, "n", NOW)?;
+        provider.member_of(&claims, &CustomRoles::default()).map(|(user, _)| user)
     }
 
     #[test]
@@ -254,11 +246,8 @@ mod tests {
             sign_in(&provider, json!({ "realm_access": { "roles": ["leads"] } })).expect("a valid ID token");
         assert_eq!(lead.roles, [Role::Admin, Role::Viewer]);
         let without_role = sign_in(&provider, json!({ "realm_access": { "roles": ["admin"] } }));
-        assert_eq!(
-            without_role,
-            Err(OidcUserError::NoRole("/realm_access/roles".into())),
-            "a name alone gives nothing"
-        );
+        assert_eq!(without_role.map(|user| user.roles), Ok(Vec::new()), "a name alone gives nothing");
+        assert_eq!(provider.no_role(), OidcUserError::NoRole("/realm_access/roles".into()));
         let tenant = TenantMapping::Claim("org".into());
         let roles_claim = "groups".into();
         let by_name = OpenId { tenant, roles_claim, roles: Vec::new(), ..provider };
@@ -284,7 +273,7 @@ mod tests {
         let user = |userinfo: Value| {
             let id_token = object(json!({ "sub": "7", "email": "ada@example.com" }));
             let claims = UserClaims { id_token, userinfo: Map::new() }.with_userinfo(object(userinfo))?;
-            let user = provider().user_of(&claims, &CustomRoles::default()).expect("a user");
+            let (user, _) = provider().member_of(&claims, &CustomRoles::default()).expect("a user");
             Some((user.subject, user.roles))
         };
         let about = |sub: Value| json!({ "sub": sub, "email": "x", "realm_access": { "roles": "staff" } });

@@ -20,12 +20,12 @@ use escapement_base::timestamp::Timestamp;
 use escapement_domain::state::CLUSTER_TENANT;
 use escapement_domain::tenants::activity::{ActivityKind, SignIn};
 use escapement_domain::tenants::session::{EndedSession, SessionId};
-use escapement_domain::tenants::shard::original_of;
 use escapement_executor::Cidr;
 use escapement_security::reloadable::Reloadable;
 use escapement_security::{
     ApiKeyText, ClusterKey, CustomRoles, Keys, Principal, Role, SessionKey, TokenError, VerifiedToken, bearer,
 };
+use escapement_service::admin::shards::is_reserved_tenant;
 use escapement_service::context::activities::AuditedAction;
 use escapement_service::{Service, ServiceError};
 use escapement_telemetry::CorrelationId;
@@ -430,11 +430,6 @@ impl Admission {
             Err(wait) => Problem::rate_limited("too many invalid tokens from this address", wait),
         }
     }
-}
-
-/// Whether a name is that of the cluster's own hash chain or of a copy, to which no credential may belong.
-pub(crate) fn is_reserved_tenant(name: &str) -> bool {
-    name == CLUSTER_TENANT || original_of(name).is_some()
 }
 
 fn correlation_of(request: &HttpRequest) -> Arc<str> {

@@ -14,6 +14,7 @@ use escapement_formats::json;
 use escapement_security::agent_credentials::{AgentKey, JoinTokenText};
 use escapement_security::{ApiKeyText, Permission, bearer};
 use escapement_service::ServiceError;
+use escapement_service::admin::shards::is_reserved_tenant;
 use escapement_service::context::shard_messages::OpaqueCredential;
 use escapement_service::monitoring::monitors::PING_SECRET_PURPOSE;
 use escapement_service::monitoring::notifications::ProblemLink;
@@ -22,7 +23,6 @@ use escapement_service::workers::limits::quota_input::quota_tenant;
 
 use crate::access::Access;
 use crate::handlers::workers::files::lease_token_in;
-use crate::middleware::authentication::is_reserved_tenant;
 use crate::middleware::entry::Shared;
 use crate::pages::token_in;
 use crate::path_parameters::{execution_in, text_in};

@@ -37,22 +37,13 @@ pub fn events_of(read_models: ReadModels) -> Events {
 }
 
 impl<'a> ClusterService<'a> {
-    /// As [`Self::backup`], with the output and artifacts of attempts.
-    ///
-    /// # Errors
-    /// As [`Self::backup`].
-    #[boxed('a)]
-    pub async fn backup_with_files(self, caller: &Caller) -> Result<Contents, ServiceError> {
-        Ok(self.backup(caller).await?.with_files(files_for_backup((*self).clone())))
-    }
-
     /// Captures the contents of a backup: the current state and the events that led to it. The caller writes
-    /// them on a separate thread.
+    /// them on a separate thread. With `has_files`, they include the output and artifacts of attempts.
     ///
     /// # Errors
     /// [`ServiceError`]; [`HistoryError::Incomplete`] if the request must go to another node.
     #[boxed('a)]
-    pub async fn backup(self, caller: &Caller) -> Result<Contents, ServiceError> {
+    pub async fn backup(self, caller: &Caller, has_files: bool) -> Result<Contents, ServiceError> {
         caller.may(Permission::ManageCluster)?;
         if !self.deps.read_models.complete() {
             return Err(HistoryError::Incomplete.into());
@@ -70,7 +61,7 @@ impl<'a> ClusterService<'a> {
         self.await_folded(log_index).await?;
         tracing::info!(log_index, by = caller.principal.subject, "backup started");
         self.note_cluster_activity(caller, ActivityKind::BackupTaken { log_index });
-        Ok(contents)
+        Ok(if has_files { contents.with_files(files_for_backup((*self).clone())) } else { contents })
     }
 }
 

@@ -33,8 +33,9 @@ pub struct TenantExport {
     key: Option<(DataKeys, WrappedKeys)>,
 }
 
-/// Whether a name belongs to a hash chain that is not a tenant's.
-pub(super) fn is_reserved(name: &str) -> bool {
+/// Whether a name is that of the cluster's own hash chain or of a copy. No tenant or credential may have it.
+#[must_use]
+pub fn is_reserved_tenant(name: &str) -> bool {
     name == CLUSTER_TENANT || original_of(name).is_some()
 }
 
@@ -53,7 +54,7 @@ pub(super) fn active_number(replica: &ClusterState, tenant: &str) -> Result<Tena
         }),
         Location::Here | Location::Unknown => {
             let number = replica.tenant_number(tenant).filter(|number| !replica.is_gone(*number));
-            number.filter(|_| !is_reserved(tenant)).ok_or(ServiceError::NoSuchTenant)
+            number.filter(|_| !is_reserved_tenant(tenant)).ok_or(ServiceError::NoSuchTenant)
         }
     }
 }

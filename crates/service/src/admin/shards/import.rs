@@ -20,7 +20,7 @@ use escapement_security::{Permission, SUBJECT_BYTES_MAX};
 use utoipa::ToSchema;
 
 use super::ShardService;
-use super::export::{active_number, is_reserved};
+use super::export::{active_number, is_reserved_tenant};
 use super::export_file::decode_step;
 use crate::admin::cluster::key_rotation::UndecryptableValue;
 use crate::context::caller::Caller;
@@ -252,7 +252,8 @@ impl<'a> ShardService<'a> {
     }
 
     async fn next_import_epoch(self, tenant: &str) -> Result<u64, ServiceError> {
-        if is_reserved(tenant) || tenant.len() > SUBJECT_BYTES_MAX || tenant.contains(char::is_control) {
+        if is_reserved_tenant(tenant) || tenant.len() > SUBJECT_BYTES_MAX || tenant.contains(char::is_control)
+        {
             return Err(invalid("", format!("`{}` cannot be the name of a tenant", shown(tenant))));
         }
         let lost = self.lost_arrival(tenant).await;

@@ -19,7 +19,7 @@ mod restoring;
 pub(crate) mod routing;
 
 pub use self::administration::{MoveReport, MoveTarget, move_target};
-pub use self::export::TenantExport;
+pub use self::export::{TenantExport, is_reserved_tenant};
 pub use self::export_file::{ExportFileError, ExportHeader, ExportReader};
 pub use self::import::{IMPORT_BODY_BYTES_MAX, ImportStep, ImportView};
 pub use self::inventory::{Inventory, LoadView, TenantView};

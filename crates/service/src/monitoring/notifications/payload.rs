@@ -63,7 +63,7 @@ pub(super) fn webhook(url: String, secret: Option<&str>, message: &Message, now:
             "type": message.event,
             "time": message.at.to_string(),
             "datacontenttype": "application/json",
-            "data": message.document_with(detail),
+            "data": message.document(detail),
         });
         if let Some(first) = message.subjects.first().filter(|first| !first.name.is_empty()) {
             event["subject"] = first.name.as_str().into();

@@ -30,9 +30,7 @@ pub(crate) async fn create(call: Call) -> HandlerResult {
     let caller = call.reader(&mut parameters);
     let has_files = parameters.flag("files");
     parameters.finish()?;
-    let cluster = call.service.cluster_service();
-    let contents =
-        if has_files { cluster.backup_with_files(&caller).await? } else { cluster.backup(&caller).await? };
+    let contents = call.service.cluster_service().backup(&caller, has_files).await?;
     Ok(streamed("backup", move |client| contents.write_to(client)))
 }
 

@@ -38,7 +38,7 @@ async fn node(runs: usize) -> TestNode {
 
 async fn contents(node: &TestNode) -> Contents {
     let root = caller("root", "acme", &[Role::ClusterAdmin]);
-    node.service.cluster_service().backup(&root).await.expect("frozen")
+    node.service.cluster_service().backup(&root, false).await.expect("frozen")
 }
 
 async fn written(node: &TestNode) -> Vec<u8> {
@@ -139,7 +139,7 @@ async fn events_that_do_not_lead_to_the_state_are_reported() {
 async fn a_backup_requires_the_cluster_admin_role() {
     let node = TestNode::newest();
     let admin = caller("ada", "acme", &[Role::Admin]);
-    let refused = node.service.cluster_service().backup(&admin).await.expect_err("of one tenant only");
+    let refused = node.service.cluster_service().backup(&admin, false).await.expect_err("of one tenant only");
     assert!(refused.to_string().contains("cluster-admin"), "{refused}");
 }
 

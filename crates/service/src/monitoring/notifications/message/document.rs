@@ -5,19 +5,14 @@ use serde_json::{Value, json};
 use super::{Detail, Message, Phase, Subject, shortened};
 
 impl Message {
-    /// The message as JSON.
-    #[must_use]
-    pub fn document(&self) -> Value {
-        self.document_with(&Detail::FULL)
-    }
-
     /// The message as JSON text of at most `max_bytes`. The fields that identify the message are never cut, so
     /// the limit must leave about 2 KiB for them.
     pub(crate) fn document_within(&self, max_bytes: usize) -> String {
-        self.render_to_fit(|detail| self.document_with(detail).to_string(), |text| text.len() <= max_bytes)
+        self.render_to_fit(|detail| self.document(detail).to_string(), |text| text.len() <= max_bytes)
     }
 
-    pub(in crate::monitoring::notifications) fn document_with(&self, detail: &Detail) -> Value {
+    /// The message as JSON.
+    pub(in crate::monitoring::notifications) fn document(&self, detail: &Detail) -> Value {
         let detailed = &self.subjects[..self.subjects.len().min(detail.subjects)];
         let listed = self.all_subjects().skip(detailed.len()).take(detail.more_subjects);
         let phase = match self.phase {

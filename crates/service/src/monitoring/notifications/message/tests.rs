@@ -146,7 +146,7 @@ fn a_resolved_incident_has_no_acknowledgement_link() {
 #[test]
 fn a_document_has_the_phase_and_every_incident() {
     let message = Message { notes: vec!["why".into()], ..incidents(Phase::Escalated, "TaskFailed", 21) };
-    let document = message.document();
+    let document = message.document(&Detail::FULL);
     assert_eq!((&document["phase"], &document["notes"]), (&json!("escalated"), &json!(["why"])));
     assert_eq!(document["subjects"][1]["incident"], json!({ "number": 1, "kind": "failure" }));
     let task = TaskId(27).to_string();
@@ -175,7 +175,7 @@ fn a_document_loses_details_before_it_loses_subjects() {
 fn a_long_line_keeps_both_ends() {
     let mut long = message("TaskFailed", &["a"], 1);
     long.subjects[0].output = vec![format!("ERROR {} at the end", "語".repeat(5_000))];
-    let document = long.document();
+    let document = long.document(&Detail::FULL);
     let line = document["subjects"][0]["output"][0].as_str().expect("a line");
     assert!(line.len() <= 1_000 && line.starts_with("ERROR") && line.ends_with("at the end"), "{line}");
 }
@@ -231,6 +231,6 @@ fn an_escalation_gives_the_reason_of_the_problem() {
     let mut escalated = incidents(Phase::Escalated, "TaskFailed", 1);
     escalated.subjects[0].escalation = Some("not acknowledged for 15m".into());
     assert!(escalated.text().starts_with("t0 failed: exit code 3; not acknowledged for 15m\n"));
-    let subject = &escalated.document()["subjects"][0];
+    let subject = &escalated.document(&Detail::FULL)["subjects"][0];
     assert_eq!([&subject["error"], &subject["cause"]], ["not acknowledged for 15m", "exit code 3"]);
 }

@@ -83,7 +83,7 @@ fn event(routing_key: &str, action: &str, message: &Message, subject: &Subject) 
                 "source": format!("escapement/{}", message.tenant),
                 "severity": if is_about_approval(message) { "info" } else { "error" },
                 "timestamp": message.at.to_string(),
-                "custom_details": message.document_with(detail),
+                "custom_details": message.document(detail),
             },
         });
         event.to_string()
