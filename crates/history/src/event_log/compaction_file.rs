@@ -119,7 +119,7 @@ pub struct StoredSnapshot {
 
 impl fmt::Debug for StoredSnapshot {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("StoredBase").field("name", &self.name).finish_non_exhaustive()
+        formatter.debug_struct("StoredSnapshot").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
@@ -237,7 +237,7 @@ pub struct NewSnapshot {
 
 impl fmt::Debug for NewSnapshot {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("NewBase").field("pieces", &self.pieces).finish_non_exhaustive()
+        formatter.debug_struct("NewSnapshot").field("pieces", &self.pieces).finish_non_exhaustive()
     }
 }
 
