@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use escapement_actors::host_samples::HostSample;
 use escapement_base::collecting::SharedSort as _;
-use escapement_base::enum_names::EnumNames;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_formats::json::{Field, Node, ValidationError, read_object};
 use escapement_security::Permission;
 use serde::{Deserialize, Serialize};
@@ -33,17 +33,11 @@ pub enum HostMetric {
     DiskFree,
 }
 
-impl EnumNames for HostMetric {
-    const NAMES: &'static [(&'static str, Self)] = &[
-        ("host_load", Self::Load),
-        ("host_memory_free", Self::MemoryFree),
-        ("host_disk_free", Self::DiskFree),
-    ];
-
-    fn word(self) -> &'static str {
-        Self::NAMES.iter().find(|(_, metric)| *metric == self).map_or("", |(word, _)| word)
-    }
-}
+escapement_base::enum_names!(HostMetric {
+    "host_load" => Load,
+    "host_memory_free" => MemoryFree,
+    "host_disk_free" => DiskFree,
+});
 
 /// A rule that every host of a tenant must meet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

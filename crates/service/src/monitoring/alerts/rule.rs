@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use escapement_base::enum_names::EnumNames;
+use escapement_base::enum_names::EnumNames as _;
 use escapement_base::timestamp::Span;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -50,24 +50,18 @@ impl AlertMetric {
     }
 }
 
-impl EnumNames for AlertMetric {
-    const NAMES: &'static [(&'static str, Self)] = &[
-        ("failure_rate", Self::FailureRate),
-        ("lateness", Self::Lateness),
-        ("start_delay", Self::StartDelay),
-        ("duration", Self::Duration),
-        ("queue_time", Self::QueueTime),
-        ("running_time", Self::RunningTime),
-        ("disk_free", Self::DiskFree),
-        ("disk_full_in", Self::DiskFullIn),
-        ("queue_length", Self::QueueLength),
-        ("queue_age", Self::QueueAge),
-    ];
-
-    fn word(self) -> &'static str {
-        Self::NAMES.iter().find(|(_, metric)| *metric == self).map_or("", |(word, _)| word)
-    }
-}
+escapement_base::enum_names!(AlertMetric {
+    "failure_rate" => FailureRate,
+    "lateness" => Lateness,
+    "start_delay" => StartDelay,
+    "duration" => Duration,
+    "queue_time" => QueueTime,
+    "running_time" => RunningTime,
+    "disk_free" => DiskFree,
+    "disk_full_in" => DiskFullIn,
+    "queue_length" => QueueLength,
+    "queue_age" => QueueAge,
+});
 
 /// A rule on a metric of executions, queues or the disks of nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
