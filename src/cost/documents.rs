@@ -30,7 +30,7 @@ pub(super) fn check_task(text: &str) -> Result<ValidatedTask, Vec<ValidationErro
         manages_cluster: false,
         audits: false,
     };
-    tasks::check(parse(text), "", &context)
+    tasks::check(parse(text), "", &context, &tasks::TaskNames::new())
 }
 
 fn event_task(program_fields: &str, task_fields: &str) -> String {

@@ -59,7 +59,7 @@ fn files(input: &[u8]) -> Vec<SourceFile> {
 }
 
 pub(super) fn kubernetes(input: &[u8]) -> bool {
-    !import::convert_kubernetes(&files(input), "UTC").tasks.is_empty()
+    !import::convert_kubernetes(&files(input), "UTC", import::PodAction::Docker).tasks.is_empty()
 }
 
 pub(super) fn kubernetes_seeds() -> Vec<Vec<u8>> {

@@ -129,7 +129,7 @@ pub(super) fn document(input: &[u8]) -> bool {
         audits: true,
     };
     let calendar = calendar_input::calendar(node).map(|calendar| calendar.permits(NOW, Tz::UTC));
-    calendar.is_ok() || tasks::check(node, "", &context).is_ok()
+    calendar.is_ok() || tasks::check(node, "", &context, &tasks::TaskNames::new()).is_ok()
 }
 
 pub(super) fn document_seeds() -> Vec<Vec<u8>> {

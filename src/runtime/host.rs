@@ -15,7 +15,7 @@ use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_agent::{
     DiskLedger, DiskSupervisors, HostSettings, InputSource, RequestError, TRAVERSABLE, create_directory,
-    input_source, sample_host, sweeping_workspaces_on,
+    input_source, sample_host, sweeping_workspaces,
 };
 use escapement_base::identifier::{NodeId, TenantId};
 use escapement_domain::hosts::{AgentId, Labels, node_host};
@@ -166,7 +166,7 @@ impl Host {
             }
         });
         let dependencies = AgentDependencies {
-            cluster: sweeping_workspaces_on(
+            cluster: sweeping_workspaces(
                 Arc::new(LocalCluster::new(self.service.clone(), self.id())),
                 &self.directory,
                 self.disk_space.clone(),

@@ -304,7 +304,7 @@ pub(crate) fn definition(task: &Value) -> Definition {
         audits: false,
     };
     let node = json::parse(text.as_bytes()).expect("JSON");
-    tasks::check(node, "", &context).expect("a valid task").definition
+    tasks::check(node, "", &context, &tasks::TaskNames::new()).expect("a valid task").definition
 }
 
 /// The task ids in the response to a single or bulk create.

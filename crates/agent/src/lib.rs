@@ -42,4 +42,4 @@ pub use sampling::sample_host;
 pub use settings::HostSettings;
 pub use supervisor::{SUPERVISE_ATTEMPT, supervise_attempt};
 pub use supervisors::DiskSupervisors;
-pub use workspaces::{WORKSPACES, sweeping_workspaces, sweeping_workspaces_on};
+pub use workspaces::{WORKSPACES, sweeping_workspaces};

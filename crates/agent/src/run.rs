@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use escapement_actors::agent::{AgentDependencies, LoanStore as _, Supervisors};
 use escapement_actors::concurrency;
+use escapement_actors::disk_space::DiskSpaceWatch;
 use escapement_base::identifier::NodeId;
 use escapement_client::connection::ConnectionOptions;
 use escapement_client::failure::Failure;
@@ -23,6 +24,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::cluster::{HttpCluster, Nodes};
+use super::disk::AgentDisk;
 use super::joining::{KEY_FILE, join, load_key};
 use super::journal::{PRIVATE, TRAVERSABLE, create_directory};
 use super::kubernetes::{Api, JobSupervisors, KeySecret};
@@ -220,8 +222,9 @@ async fn serve(config: AgentConfig, source: Option<ConfigSource>) -> Result<(), 
     let name = cluster.key.name.clone();
     println!("Agent {name} (tenant {}) is running", cluster.key.tenant);
     concurrency::spawn(report_samples(cluster.clone(), data.clone()));
+    let disk_space = DiskSpaceWatch::new(Arc::new(AgentDisk(data.clone())), Arc::new(SystemClock), None);
     let dependencies = AgentDependencies {
-        cluster: sweeping_workspaces(Arc::new(cluster), &data),
+        cluster: sweeping_workspaces(Arc::new(cluster), &data, disk_space),
         supervisors: supervisors.clone(),
         ledger: ledger.clone(),
         clock: Arc::new(SystemClock),

@@ -24,7 +24,7 @@ use escapement_node::clock::SystemClock;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::disk::{AgentDisk, disk_usage, paced};
+use super::disk::{disk_usage, paced};
 
 /// The directory of workspaces, in that of a host.
 pub const WORKSPACES: &str = "workspaces";
@@ -43,14 +43,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// Ends the name of a workspace that is being removed.
 const REMOVED: &str = ".removed";
 
-/// Makes the heartbeats of the host with this directory remove its workspaces. Its disk has the default reserve.
-pub fn sweeping_workspaces(cluster: Arc<dyn Cluster>, directory: &Path) -> Arc<dyn Cluster> {
-    let disk = Arc::new(AgentDisk(directory.to_owned()));
-    sweeping_workspaces_on(cluster, directory, DiskSpaceWatch::new(disk, Arc::new(SystemClock), None))
-}
-
-/// As [`sweeping_workspaces`], on a disk that is already watched.
-pub fn sweeping_workspaces_on(
+/// Makes the heartbeats of the host with this directory remove its workspaces.
+pub fn sweeping_workspaces(
     cluster: Arc<dyn Cluster>,
     directory: &Path,
     disk_space: Arc<DiskSpaceWatch>,

@@ -74,7 +74,7 @@ impl Executor for BuiltinExecutor {
                 let transcript = transcript.clone();
                 let written = async move {
                     let (result, text) = building.await?;
-                    transcript.copy(OutputStream::Stdout, text.as_bytes()).await;
+                    transcript.copy(OutputStream::Stdout, text.as_bytes(), 0).await;
                     transcript.finish();
                     Ok::<_, String>(result)
                 };

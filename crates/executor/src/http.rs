@@ -23,9 +23,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use connector::Connector;
-use escapement_actors::ports::{
-    AttemptEnd, AttemptFailure, AttemptOrder, Clock, Executor, Finished, OutputSink,
-};
+use escapement_actors::ports::{AttemptEnd, AttemptFailure, AttemptOrder, Clock, Finished, OutputSink};
 use escapement_base::limits::RETRY_AFTER_MAX;
 use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::failure::FailureClass;
@@ -256,17 +254,6 @@ fn end_of_call(
         result: Some(body.into_result(status, transcript.mask())),
         ..failure(FailureClass::HttpStatus(status.as_u16()), error)
     })
-}
-
-impl Executor for HttpExecutor {
-    fn run(
-        &self,
-        order: AttemptOrder,
-        output: Arc<dyn OutputSink>,
-        cancel: CancellationToken,
-    ) -> BoxFuture<'static, Finished> {
-        self.run_masked(order, SecretUse::default(), output, cancel)
-    }
 }
 
 impl MaskingExecutor for HttpExecutor {

@@ -133,13 +133,8 @@ impl Transcript {
         self.0.split(stream, &line, &mut Vec::new());
     }
 
-    /// Reads a pipe to its end, line by line.
-    pub(crate) async fn copy(&self, stream: OutputStream, pipe: impl AsyncRead + Unpin) {
-        self.copy_and_keep(stream, pipe, 0).await;
-    }
-
-    /// As [`Transcript::copy`], and returns the first `bytes_max` bytes. They are not masked.
-    pub(crate) async fn copy_and_keep(
+    /// Reads a pipe to its end, line by line, and returns the first `bytes_max` bytes. They are not masked.
+    pub(crate) async fn copy(
         &self,
         stream: OutputStream,
         mut pipe: impl AsyncRead + Unpin,
@@ -278,7 +273,7 @@ mod tests {
     /// The lines captured from this text under a limit.
     async fn check(text: &[u8], bound: usize) -> Vec<String> {
         let lines = Captured::new();
-        Transcript::new(lines.clone(), clock(), bound).copy(OutputStream::Stdout, text).await;
+        Transcript::new(lines.clone(), clock(), bound).copy(OutputStream::Stdout, text, 0).await;
         lines.all().into_iter().map(|(_, text)| text).collect()
     }
 

@@ -74,7 +74,7 @@ fn with_defaults(task: &Value) -> Value {
     }
     let text = task.to_string();
     let node = escapement_formats::json::parse(text.as_bytes()).expect("JSON");
-    let valid = tasks::check(node, "", &context)
+    let valid = tasks::check(node, "", &context, &tasks::TaskNames::new())
         .unwrap_or_else(|errors| panic!("extend `minimal`, because {text} is invalid: {errors:?}"));
     serde_json::to_value(TaskDefinition::of(valid.definition, Phase::Active)).expect("JSON")
 }

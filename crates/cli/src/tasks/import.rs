@@ -15,9 +15,8 @@ use escapement_client::{system, with_node};
 use escapement_formats::text;
 use escapement_responses::received::Task;
 use escapement_task_files::import::{
-    Conversion, CronFormat, CronImport, ImportScope, Location, NoteKind, SourceFile, convert_dkron,
-    convert_kubernetes, convert_kubernetes_to_containers, convert_kubernetes_to_jobs, convert_systemd,
-    validate_task,
+    Conversion, CronFormat, CronImport, ImportScope, Location, NoteKind, PodAction, SourceFile,
+    convert_dkron, convert_kubernetes, convert_systemd, validate_task,
 };
 use serde_json::{Value, json};
 
@@ -199,14 +198,15 @@ impl ImportCommand {
                 }
                 Ok(conversion)
             }
-            Self::Kubernetes { container: true, .. } => {
-                Ok(convert_documents(paths, zone, convert_kubernetes_to_containers))
+            Self::Kubernetes { container, job, .. } => {
+                let action = match (container, job) {
+                    (true, _) => PodAction::Container,
+                    (_, true) => PodAction::Job,
+                    _ => PodAction::Docker,
+                };
+                Ok(convert_documents(paths, |files| convert_kubernetes(files, zone, action)))
             }
-            Self::Kubernetes { job: true, .. } => {
-                Ok(convert_documents(paths, zone, convert_kubernetes_to_jobs))
-            }
-            Self::Kubernetes { .. } => Ok(convert_documents(paths, zone, convert_kubernetes)),
-            Self::Dkron(_) => Ok(convert_documents(paths, zone, convert_dkron)),
+            Self::Dkron(_) => Ok(convert_documents(paths, |files| convert_dkron(files, zone))),
         }
     }
 
@@ -415,17 +415,13 @@ impl Source {
     }
 }
 
-fn convert_documents(
-    paths: &[PathBuf],
-    zone: &str,
-    convert: fn(&[SourceFile], &str) -> Conversion,
-) -> Conversion {
+fn convert_documents(paths: &[PathBuf], convert: impl FnOnce(&[SourceFile]) -> Conversion) -> Conversion {
     let mut conversion = Conversion::default();
     let mut files = Vec::new();
     for path in paths {
         read_documents(path, &mut files, &mut conversion);
     }
-    conversion.append(convert(&files, zone));
+    conversion.append(convert(&files));
     conversion
 }
 

@@ -7,7 +7,7 @@ mod secrets;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
-use escapement_actors::ports::OutputStream;
+use escapement_actors::ports::{Executor, OutputStream};
 use escapement_base::identifier::NodeId;
 use escapement_base::limits::RESULT_BYTES_MAX;
 use escapement_base::timestamp::Span;
@@ -76,6 +76,18 @@ fn post(url: &str) -> HttpAction {
 
 fn callbacks() -> Callbacks {
     Callbacks::new(NodeId(3), "http://n3:7070", clock(), Arc::new(ConstantEntropy))
+}
+
+/// Runs an action that has no secrets.
+impl Executor for HttpExecutor {
+    fn run(
+        &self,
+        order: AttemptOrder,
+        output: Arc<dyn OutputSink>,
+        cancel: CancellationToken,
+    ) -> BoxFuture<'static, Finished> {
+        self.run_masked(order, SecretUse::default(), output, cancel)
+    }
 }
 
 fn executor(allow: impl IntoIterator<Item = Cidr>) -> HttpExecutor {

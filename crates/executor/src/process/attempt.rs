@@ -286,8 +286,8 @@ fn copy_output<'a>(
     transcript: &'a Transcript,
 ) -> BoxFuture<'a, Vec<u8>> {
     let kept_bytes_max = if order.action.setup().has_stdout_result { STEP_RESULTS_BYTES_MAX + 1 } else { 0 };
-    let stdout = transcript.copy_and_keep(OutputStream::Stdout, stdout, kept_bytes_max);
-    let stderr = transcript.copy_and_keep(OutputStream::Stderr, stderr, 0);
+    let stdout = transcript.copy(OutputStream::Stdout, stdout, kept_bytes_max);
+    let stderr = transcript.copy(OutputStream::Stderr, stderr, 0);
     join(stdout, stderr).map(|(kept, _)| kept).boxed()
 }
 

@@ -11,7 +11,7 @@ use escapement_domain::tasks::state::Task;
 use escapement_formats::json::{Node, ValidationError};
 use escapement_security::Permission;
 use escapement_task_files::tasks::{
-    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, keep_stored_utc,
+    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check, keep_stored_utc,
     predecessor_names, unfit_calendars, written_name,
 };
 
@@ -183,7 +183,7 @@ impl<'a> TaskService<'a> {
                 manages_cluster,
                 audits,
             };
-            check_among(node, pointer.as_ref(), &context, names.borrow())
+            check(node, pointer.as_ref(), &context, names.borrow())
         }
     }
 

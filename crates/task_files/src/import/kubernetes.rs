@@ -24,33 +24,20 @@ const SERVER_METADATA: [&str; 6] =
 const HISTORY_REASON: &str = "the cluster's retention settings apply";
 const METADATA_REASON: &str = "only the CronJob's own labels are kept";
 
-/// Converts the CronJobs in YAML or JSON files to tasks. `zone` applies to schedules that name none.
-#[must_use]
-pub fn convert_kubernetes(files: &[SourceFile], zone: &str) -> Conversion {
-    convert_files(files, zone, Form::Docker)
-}
-
-/// Like [`convert_kubernetes`], but the tasks have container actions.
-#[must_use]
-pub fn convert_kubernetes_to_containers(files: &[SourceFile], zone: &str) -> Conversion {
-    convert_files(files, zone, Form::Container)
-}
-
-/// Like [`convert_kubernetes`], but the tasks run as Jobs, with their whole Pod templates. They still need `hosts`.
-#[must_use]
-pub fn convert_kubernetes_to_jobs(files: &[SourceFile], zone: &str) -> Conversion {
-    convert_files(files, zone, Form::Job)
-}
-
-/// What a pod becomes.
-#[derive(Clone, Copy)]
-enum Form {
+/// The action that a pod becomes.
+#[derive(Clone, Copy, Debug)]
+pub enum PodAction {
+    /// A `docker run` command.
     Docker,
+    /// A container action.
     Container,
+    /// A Job with the whole Pod template. The task still needs `hosts`.
     Job,
 }
 
-fn convert_files(files: &[SourceFile], zone: &str, action: Form) -> Conversion {
+/// Converts the CronJobs in YAML or JSON files to tasks. `zone` applies to schedules that name none.
+#[must_use]
+pub fn convert_kubernetes(files: &[SourceFile], zone: &str, action: PodAction) -> Conversion {
     let mut conversion = Conversion::default();
     for file in files {
         let mut importer = Importer { file: &file.path, zone, action, former_names: FormerNames::default() };
@@ -64,7 +51,7 @@ fn convert_files(files: &[SourceFile], zone: &str, action: Form) -> Conversion {
 struct Importer<'a> {
     file: &'a str,
     zone: &'a str,
-    action: Form,
+    action: PodAction,
     former_names: FormerNames,
 }
 
@@ -114,7 +101,7 @@ impl Importer<'_> {
     }
 }
 
-fn task(object: Entry<'_>, name: &str, zone: &str, action: Form) -> Result<Value, Refusal> {
+fn task(object: Entry<'_>, name: &str, zone: &str, action: PodAction) -> Result<Value, Refusal> {
     let spec = object.get("spec");
     let job = spec.get("jobTemplate").get("spec");
     let pod = job.get("template").get("spec");
@@ -129,9 +116,9 @@ fn task(object: Entry<'_>, name: &str, zone: &str, action: Form) -> Result<Value
         "name": name,
         "trigger": trigger(spec, zone)?,
         "action": match action {
-            Form::Docker => container::action(pod),
-            Form::Container => container::container_action(pod),
-            Form::Job => job::job_action(object),
+            PodAction::Docker => container::action(pod),
+            PodAction::Container => container::container_action(pod),
+            PodAction::Job => job::job_action(object),
         }?,
         "timeout": deadline(pod, TIMEOUT_MAX).unwrap_or_else(|| UNLIMITED.into()),
         "overlap": overlap.unwrap_or("allow"),
@@ -185,7 +172,7 @@ fn deadline(spec: Entry<'_>, max: Span) -> Option<String> {
 }
 
 /// Accounts for the fields that do not affect a run, and for the defaults that `kubectl get` prints.
-fn accept_bookkeeping(object: Entry<'_>, form: Form) {
+fn accept_bookkeeping(object: Entry<'_>, action: PodAction) {
     object.get("apiVersion").accept_if(&["batch/v1", "batch/v1beta1", "batch/v2alpha1"]);
     object.get("status").accept();
     let metadata = object.get("metadata");
@@ -209,7 +196,7 @@ fn accept_bookkeeping(object: Entry<'_>, form: Form) {
     job.get("completionMode").accept_if(&["NonIndexed"]);
     job.get("suspend").accept_if(&["false"]);
     // A pod's annotations remain unread: they can inject sidecars and secrets.
-    let pod = (!matches!(form, Form::Job)).then(|| job.get("template"));
+    let pod = (!matches!(action, PodAction::Job)).then(|| job.get("template"));
     for template in pod.into_iter().chain([spec.get("jobTemplate")]) {
         template.get("metadata").get("name").accept();
         template.get("metadata").get("labels").omit_harmless(METADATA_REASON);

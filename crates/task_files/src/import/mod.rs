@@ -32,9 +32,7 @@ pub use self::conversion::{Conversion, ConvertedTask, Location, Note, NoteKind, 
 pub use self::crontab::CronFormat;
 pub use self::crontab_files::CronImport;
 pub use self::dkron::convert_dkron;
-pub use self::kubernetes::{
-    convert_kubernetes, convert_kubernetes_to_containers, convert_kubernetes_to_jobs,
-};
+pub use self::kubernetes::{PodAction, convert_kubernetes};
 pub use self::origin::ImportScope;
 pub(crate) use self::origin::is_imported;
 pub use self::systemd::{Unit, convert_systemd, convert_units};

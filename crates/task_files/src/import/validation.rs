@@ -16,7 +16,7 @@ use super::Conversion;
 use super::recognition::name;
 use crate::tasks::written::steps_of;
 use crate::tasks::{
-    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check_among, no_occurrence_error,
+    ProgramsOffered, Purpose, TaskNames, ValidatedTask, ValidationContext, check, no_occurrence_error,
 };
 
 const TENANT: &str = "import";
@@ -158,7 +158,7 @@ fn check_offline(
     };
     let text = task.to_string();
     let node = json::parse(text.as_bytes()).map_err(|_| "the definition is nested too deeply")?;
-    check_among(node, "", &context, names)
+    check(node, "", &context, names)
         .map_err(|errors| errors.iter().map(describe).collect::<Vec<_>>().join("; "))
 }
 

@@ -63,7 +63,7 @@ pub struct Warning {
 }
 
 impl Warning {
-    /// Reads a warning as it is displayed. Those of older nodes have no name.
+    /// Reads a warning as it is displayed. Returns `None` if it does not end with a known name.
     #[must_use]
     pub fn parse(message: &str) -> Option<Self> {
         let (text, name) = message.strip_suffix(']')?.rsplit_once(" [")?;

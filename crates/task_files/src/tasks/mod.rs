@@ -117,7 +117,6 @@ pub use self::short_forms::{SCRIPT_FIELDS, written_pointer};
 pub use self::steps::placed_actions;
 pub use self::steps::{step_pointer, steps_pointer};
 pub use self::trigger::relative_time_error;
-pub use self::warnings::warnings;
 pub use self::without_cluster::validate_without_cluster;
 pub use self::{
     compiler::Compiled,
@@ -216,22 +215,11 @@ pub enum RequestedState {
 }
 
 /// Validates a task. `pointer` is its position in the document, or empty if it is the whole document.
+/// The task may refer to its predecessors by `task_names`.
 ///
 /// # Errors
 /// All validation errors, at least one.
 pub fn check(
-    node: Node<'_>,
-    pointer: &str,
-    context: &ValidationContext<'_>,
-) -> Result<ValidatedTask, Vec<ValidationError>> {
-    check_among(node, pointer, context, &TaskNames::new())
-}
-
-/// Like [`check`], for a task that may refer to its predecessors by these names.
-///
-/// # Errors
-/// All validation errors, at least one.
-pub fn check_among(
     node: Node<'_>,
     pointer: &str,
     context: &ValidationContext<'_>,

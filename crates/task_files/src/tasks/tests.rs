@@ -63,7 +63,12 @@ fn checked(
         manages_cluster: true,
         audits: true,
     };
-    check(node, "", &context)
+    check(node, "", &context, &TaskNames::new())
+}
+
+/// The texts of the warnings for a tenant's definition on a node with these rules.
+fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> Vec<String> {
+    named_warnings(definition, Some((tenant, rules))).into_iter().map(|warning| warning.text).collect()
 }
 
 /// The task with the field at `pointer` replaced.
@@ -128,7 +133,8 @@ fn a_body_keeps_its_order_and_its_numbers() {
         manages_cluster: false,
         audits: false,
     };
-    let checked = check(json::parse(text.as_bytes()).expect("JSON"), "", &context).expect("accepted");
+    let checked = check(json::parse(text.as_bytes()).expect("JSON"), "", &context, &TaskNames::new())
+        .expect("accepted");
     let escapement_domain::tasks::action::Action::Http(http) = checked.definition.action else {
         panic!("a call")
     };

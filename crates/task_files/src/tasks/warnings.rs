@@ -15,13 +15,7 @@ use super::{Compiled, Lint, Warning, placed_actions};
 /// The warnings about the texts of one definition.
 const TEXT_WARNINGS_MAX: usize = 20;
 
-/// Returns the warnings for a tenant's definition. `rules` are this node's.
-#[must_use]
-pub fn warnings(definition: &Definition, tenant: &str, rules: &ProcessRules) -> Vec<String> {
-    named_warnings(definition, Some((tenant, rules))).into_iter().map(|warning| warning.text).collect()
-}
-
-/// As [`warnings`], with their names. Without a tenant and a node's rules, nothing is said about programs and users.
+/// Returns the warnings for a definition. Without a tenant and a node's rules, nothing is said about programs and users.
 #[must_use]
 pub fn named_warnings(definition: &Definition, node: Option<(&str, &ProcessRules)>) -> Vec<Warning> {
     let program = placed_actions(&definition.action).filter_map(|(place, action)| match action {

@@ -12,7 +12,11 @@ fn cron_job(spec: &str, pod: &str, container: &str) -> String {
 }
 
 fn convert(text: &str) -> Conversion {
-    convert_kubernetes(&[SourceFile { path: "a.yaml".into(), text: text.into() }], "Europe/Berlin")
+    convert_kubernetes(
+        &[SourceFile { path: "a.yaml".into(), text: text.into() }],
+        "Europe/Berlin",
+        PodAction::Docker,
+    )
 }
 
 fn notes(conversion: &Conversion) -> Vec<String> {
@@ -207,7 +211,7 @@ fn a_pod_can_become_a_container_action() {
         imagePullPolicy: Never, resources: {limits: {memory: 64Mi}}, workingDir: /app, \
         volumeMounts: [{name: data, mountPath: /data, readOnly: true}]";
     let file = SourceFile { path: "a.yaml".into(), text: cron_job("", pod, container) };
-    let conversion = convert_kubernetes_to_containers(&[file], "UTC");
+    let conversion = convert_kubernetes(&[file], "UTC", PodAction::Container);
     let expected = json!({
         "type": "container", "image": "tool:1", "entrypoint": ["/bin/tool"], "command": ["fast"],
         "env": { "MODE": "fast" }, "pull": "never", "limits": { "memory": 67_108_864 },
@@ -222,9 +226,10 @@ fn a_pod_can_become_a_container_action() {
 fn a_job_keeps_the_whole_template_with_the_types_that_kubectl_gives_it() {
     let pod = "restartPolicy: OnFailure, hostNetwork: no, volumes: [{name: '7', secret: {secretName: tls, defaultMode: 0440}}],";
     let container = "command: [run], args: ['$(B)'], env: [{name: A, value: '1'}, {name: B, valueFrom: {fieldRef: {fieldPath: x}}}]";
-    let mut conversion = convert_kubernetes_to_jobs(
+    let mut conversion = convert_kubernetes(
         &[SourceFile { path: "a.yaml".into(), text: cron_job("", pod, container) }],
         "UTC",
+        PodAction::Job,
     );
     assert_eq!(notes(&conversion), [""; 0]);
     let spec = json!({

@@ -37,7 +37,9 @@ fn a_task_chooses_among_the_users_of_its_tenant() {
             manages_cluster: false,
             audits: false,
         };
-        check(json::parse(text.as_bytes()).expect("JSON"), "", &context).err().unwrap_or_default()
+        check(json::parse(text.as_bytes()).expect("JSON"), "", &context, &TaskNames::new())
+            .err()
+            .unwrap_or_default()
     };
     assert!(errors("acme", json!("jobs")).is_empty() && errors("acme", Value::Null).is_empty());
     for (tenant, user, pointer, detail) in [

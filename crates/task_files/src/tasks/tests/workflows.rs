@@ -123,7 +123,8 @@ fn the_order_of_steps_depends_only_on_their_needs_and_names() {
             manages_cluster: false,
             audits: false,
         };
-        let task = check(json::parse(text.as_bytes()).expect("JSON"), "", &context).expect("valid");
+        let task = check(json::parse(text.as_bytes()).expect("JSON"), "", &context, &TaskNames::new())
+            .expect("valid");
         task.definition.action.steps().iter().map(|step| step.name.clone()).collect::<Vec<_>>()
     };
     let mut steps =
