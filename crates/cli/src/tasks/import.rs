@@ -463,12 +463,11 @@ fn read_documents(path: &Path, files: &mut Vec<SourceFile>, conversion: &mut Con
         if is_wanted {
             read_documents(&entry, files, conversion);
         } else {
-            conversion
-                .advise(&Location::file(entry.display().to_string()), "skipped: not a YAML or JSON file");
+            conversion.advise(&Location::of_path(&entry), "skipped: not a YAML or JSON file");
         }
     }
 }
 
 fn report_unreadable(path: &Path, error: &io::Error, conversion: &mut Conversion) {
-    conversion.not_converted(&Location::file(path.display().to_string()), format!("cannot be read: {error}"));
+    conversion.not_converted(&Location::of_path(path), format!("cannot be read: {error}"));
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::path::Path;
 
 use escapement_formats::text::odd_character;
 use serde_json::{Value, json};
@@ -28,6 +29,11 @@ impl Location {
     /// A whole file.
     pub fn file(file: impl Into<String>) -> Self {
         Self { file: file.into(), line: None }
+    }
+
+    /// The whole file at a path.
+    pub fn of_path(path: &Path) -> Self {
+        Self::file(path.display().to_string())
     }
 
     /// A line of a file, from 1.

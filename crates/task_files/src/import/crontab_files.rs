@@ -12,7 +12,7 @@ use super::crontab::{CronFormat, Table, read_crontab};
 use super::crontab_environment::{Job, add_jobs};
 use super::crontab_scripts::{PERIODS, Period, Scripts};
 use super::crontab_syntax::decode_lines;
-use super::{Conversion, Location};
+use super::{Conversion, Location, file_name};
 
 /// Collects the jobs of several cron files.
 #[derive(Debug)]
@@ -84,7 +84,9 @@ impl<'a> CronImport<'a> {
         let mut entries: Vec<PathBuf> = match entries {
             Ok(entries) => entries,
             Err(error) => {
-                return self.conversion.not_converted(&location(path), format!("cannot be read: {error}"));
+                return self
+                    .conversion
+                    .not_converted(&Location::of_path(path), format!("cannot be read: {error}"));
             }
         };
         entries.sort();
@@ -106,16 +108,17 @@ impl<'a> CronImport<'a> {
             };
             // In a directory that cron does not read itself, a skipped file may well hold active jobs.
             if is_crons {
-                self.conversion.advise(&location(&entry), skipped);
+                self.conversion.advise(&Location::of_path(&entry), skipped);
             } else {
-                self.conversion.not_converted(&location(&entry), format!("{skipped}; name it to import it"));
+                self.conversion
+                    .not_converted(&Location::of_path(&entry), format!("{skipped}; name it to import it"));
             }
         }
     }
 
     /// `owner` is the user of a crontab in the spool directory.
     fn add_file(&mut self, path: &Path, owner: Option<&str>) {
-        let at = location(path);
+        let at = Location::of_path(path);
         let whole = absolute(path);
         if !self.visited.insert(whole.clone()) {
             return;
@@ -178,12 +181,4 @@ fn is_cron_name(name: &str) -> bool {
 /// Symbolic links are not resolved, because the meaning of a file depends on the directory that lists it.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
-}
-
-fn file_name(path: &Path) -> String {
-    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-fn location(path: &Path) -> Location {
-    Location::file(path.display().to_string())
 }

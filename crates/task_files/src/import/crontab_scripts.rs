@@ -126,7 +126,7 @@ impl Scripts {
 impl ScriptDirectory {
     /// The settings of Debian's line for this directory.
     fn default_line(&self, path: &Path, zone: &str, conversion: &mut Conversion) -> Job {
-        let at = Location::file(path.display().to_string());
+        let at = Location::of_path(path);
         let expression = self.period.expression;
         let text = format!(
             "the scripts start together at `{expression}`; to use the schedule of their run-parts line, add \

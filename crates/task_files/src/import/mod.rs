@@ -26,6 +26,8 @@ mod source_yaml;
 mod systemd;
 mod validation;
 
+use std::path::Path;
+
 use serde_json::Value;
 
 pub use self::conversion::{Conversion, ConvertedTask, Location, Note, NoteKind, SourceFile};
@@ -40,6 +42,10 @@ pub use self::validation::{read_task, validate_task};
 
 /// The timeout for jobs without a time limit: the longest that a task allows.
 const UNLIMITED: &str = "7d";
+
+fn file_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
 
 /// Sets a task field unless the value is null or empty.
 fn put(task: &mut Value, name: &str, value: Value) {

@@ -55,18 +55,8 @@ For a workflow, the output of all steps is printed, each line after its step's n
 pub(crate) struct LogsOptions {
     #[command(flatten)]
     execution: ExecutionName,
-    /// Only this attempt
-    #[arg(long, value_name = "NUMBER")]
-    attempt: Option<NonZeroU32>,
-    /// Keep printing until the execution ends
-    #[arg(short, long)]
-    follow: bool,
-    /// Only this step of a workflow
-    #[arg(long, value_name = "STEP")]
-    step: Option<String>,
-    /// Only the output from this host
-    #[arg(long, value_name = "NAME")]
-    host: Option<String>,
+    #[command(flatten)]
+    output: OutputOptions,
 }
 
 /// Print the output of a task's latest execution, or of the execution with this id
@@ -76,6 +66,13 @@ pub(crate) struct TaskLogsOptions {
     /// A task's name or id, or an execution's id
     #[arg(value_name = "TASK|ID", add = task_names())]
     named: TaskRef,
+    #[command(flatten)]
+    output: OutputOptions,
+}
+
+/// Selects the output to print.
+#[derive(Clone, Debug, Default, Args)]
+struct OutputOptions {
     /// Only this attempt
     #[arg(long, value_name = "NUMBER")]
     attempt: Option<NonZeroU32>,
@@ -92,11 +89,8 @@ pub(crate) struct TaskLogsOptions {
 
 impl TaskLogsOptions {
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
-        let Self { attempt, follow, step, host, .. } = self;
         let execution = ExecutionName { id: self.find(client).await?.into() };
-        LogsOptions { execution, attempt: *attempt, follow: *follow, step: step.clone(), host: host.clone() }
-            .run(client, screen)
-            .await
+        LogsOptions { execution, output: self.output.clone() }.run(client, screen).await
     }
 
     /// Resolves an execution id, or a task to its latest run. With `--host`, that is the latest one there.
@@ -107,7 +101,7 @@ impl TaskLogsOptions {
         }
         let task = named.find(client).await?;
         let recent = recent_executions(task, client).await?;
-        let host = self.host.as_deref();
+        let host = self.output.host.as_deref();
         let is_wanted = |run: &&Execution| {
             run.is_workflow || host.is_none_or(|host| attempts_on(run, host).next().is_some())
         };
@@ -123,7 +117,7 @@ impl TaskLogsOptions {
         };
         let id = id_of(run)?;
         name_latest(id, client).await?;
-        if run.status == Status::Queued && run.attempt == 0 && !self.follow {
+        if run.status == Status::Queued && run.attempt == 0 && !self.output.follow {
             return Err(Failure::stopped(format!("execution {id} is queued and has no output yet"))
                 .advise(format!("--follow waits for it, and `{named}#NUMBER` selects an earlier run")));
         }
@@ -149,16 +143,13 @@ impl LogsOptions {
     pub(crate) fn following(id: ExecutionId) -> Self {
         Self {
             execution: ExecutionName { id: id.into() },
-            attempt: None,
-            follow: true,
-            step: None,
-            host: None,
+            output: OutputOptions { follow: true, ..OutputOptions::default() },
         }
     }
 
     /// Only that of one attempt or round.
     pub(crate) fn of_attempt(self, attempt: u32) -> Self {
-        Self { attempt: NonZeroU32::new(attempt), ..self }
+        Self { output: OutputOptions { attempt: NonZeroU32::new(attempt), ..self.output }, ..self }
     }
 
     pub(crate) async fn run(&self, client: &Client, screen: &mut Screen<'_>) -> Result<(), Failure> {
@@ -170,22 +161,26 @@ impl LogsOptions {
     async fn print(&self, client: &Client, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
         let id = self.execution.id.find_and_name(client).await?.to_string();
         let execution: Execution = client.fetch(&Request::get(["api", "executions", &id])).await?;
-        let host = self.host.as_deref().filter(|host| !is_item_of(&execution, host));
-        if let Some(callee) = execution.called_execution_id.as_ref().filter(|_| self.step.is_none()) {
-            let called =
-                Self { follow: self.follow, ..Self::following(callee.parse().map_err(Failure::stopped)?) };
+        let host = self.output.host.as_deref().filter(|host| !is_item_of(&execution, host));
+        if let Some(callee) = execution.called_execution_id.as_ref().filter(|_| self.output.step.is_none()) {
+            let mut called = Self::following(callee.parse().map_err(Failure::stopped)?);
+            called.output.follow = self.output.follow;
             return Box::pin(called.print(client, printer)).await;
         }
         if execution.is_workflow {
-            let steps =
-                StepLogs { run: &execution.id, step: self.step.as_deref(), round: self.attempt, host };
-            return if self.follow {
+            let steps = StepLogs {
+                run: &execution.id,
+                step: self.output.step.as_deref(),
+                round: self.output.attempt,
+                host,
+            };
+            return if self.output.follow {
                 steps.follow(client, printer).await
             } else {
                 steps.print(client, printer).await
             };
         }
-        if self.step.is_some() {
+        if self.output.step.is_some() {
             return Err(Failure::stopped(format!(
                 "--step: execution {} is not the run of a workflow",
                 execution.id
@@ -197,11 +192,11 @@ impl LogsOptions {
                 execution.id
             )));
         }
-        let output = ExecutionOutput { execution: &execution.id, attempt: self.attempt };
+        let output = ExecutionOutput { execution: &execution.id, attempt: self.output.attempt };
         let show = |piece: WithJson<LogLine>| {
             if is_from(host, &execution, &piece) { printer.show(piece, None) } else { Ok(()) }
         };
-        if self.follow { output.follow(client, show).await } else { output.read(client, show).await }
+        if self.output.follow { output.follow(client, show).await } else { output.read(client, show).await }
     }
 }
 

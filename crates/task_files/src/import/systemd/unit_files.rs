@@ -10,7 +10,7 @@ use escapement_formats::text;
 use super::Unit;
 use super::settings::{Refusal, Settings};
 use super::specifiers::{Manager, UnitName};
-use crate::import::{Conversion, Location, SourceFile};
+use crate::import::{Conversion, Location, SourceFile, file_name};
 
 /// The directories under which systemd looks for `systemd/system` or `systemd/user`, by priority.
 const STANDARD_PARENTS: [&str; 5] = ["etc", "run", "usr/local/lib", "usr/lib", "lib"];
@@ -88,7 +88,7 @@ impl<'a> UnitFiles<'a> {
         let target = file_name(&fs::read_link(&path).ok()?);
         let is_alias =
             target != timer && !UnitName::of(&target).is_template() && self.timers.contains(&target);
-        is_alias.then(|| (location(&path), target))
+        is_alias.then(|| (Location::of_path(&path), target))
     }
 
     /// Reads a unit with its drop-ins. `timer` is the unit itself or the timer that starts it, and
@@ -118,7 +118,7 @@ impl<'a> UnitFiles<'a> {
 
     /// The place to blame for a timer that cannot be found.
     pub(super) fn origin(&self, timer: &str) -> Location {
-        self.links.get(timer).map_or_else(|| Location::file(timer), |link| location(link))
+        self.links.get(timer).map_or_else(|| Location::file(timer), |link| Location::of_path(link))
     }
 
     fn find(&self, name: &str, timer: &str) -> Option<PathBuf> {
@@ -199,7 +199,10 @@ fn read(path: &Path) -> Result<SourceFile, Refusal> {
         fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
         Ok(text::decode_lossy(&bytes).into_owned())
     };
-    Ok(SourceFile { path: location(path).file, text: content().map_err(|error| unreadable(path, &error))? })
+    Ok(SourceFile {
+        path: Location::of_path(path).file,
+        text: content().map_err(|error| unreadable(path, &error))?,
+    })
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Refusal {
@@ -207,7 +210,7 @@ fn unreadable(path: &Path, error: &io::Error) -> Refusal {
         Ok(target) => format!("cannot read the link's target {}: {error}", target.display()),
         Err(_) => format!("cannot read it: {error}"),
     };
-    Refusal { at: location(path), reason }
+    Refusal { at: Location::of_path(path), reason }
 }
 
 /// The sorted names in a directory, without hidden files, which systemd ignores.
@@ -232,14 +235,6 @@ fn has_links(name: &str) -> bool {
     matches!(UnitName::of(name).kind, "wants" | "requires" | "upholds")
 }
 
-fn file_name(path: &Path) -> String {
-    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
 fn parent(path: &Path) -> PathBuf {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_owned()
-}
-
-fn location(path: &Path) -> Location {
-    Location::file(path.display().to_string())
 }
