@@ -94,7 +94,7 @@ impl TestPlan {
     ) -> Self {
         let fetch = async {
             match take_input(&mut exchange.inputs(order).await?) {
-                // An older node has no quarantines either.
+                // A node sends no plan for an attempt that it does not find.
                 None => Ok(Self::default()),
                 input => Self::read(&order.tenant, input).await,
             }

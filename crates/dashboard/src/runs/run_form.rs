@@ -26,8 +26,7 @@ use crate::context::host_state::condition;
 
 /// Keeps the names of inputs apart from the page's own ids.
 const INPUT_PREFIX: &str = "parameter.";
-/// These have the prefix too, with a name that no parameter can have. An older node behind the same load balancer then
-/// rejects the form, and does not run the task on all hosts.
+/// The form's own inputs have the prefix too, with names that no parameter can have.
 const HOSTS_INPUT: &str = "parameter..on";
 const PREVIEW_BUTTON: &str = "parameter..preview";
 const HOSTS_SHOWN_MAX: usize = 100;
