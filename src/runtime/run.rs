@@ -324,9 +324,7 @@ async fn serve(
     // The history of a demo takes seconds, in which the user may have given up.
     let is_stopping = (&mut stop).now_or_never().is_some();
     if !is_stopping {
-        println!("{greeting}");
-        notify_ready();
-        demo.into_iter().for_each(|demo| demo.start(&node_config.data));
+        announce_ready(&greeting, demo, &node_config);
     }
     let failure = tokio::select! {
         () = async {}, if is_stopping => None,
@@ -350,6 +348,15 @@ async fn serve(
     server.stop().await;
     traces.finish().await;
     damaged.map_or(Ok(()), Err)
+}
+
+/// Reports to the user and the service manager that the node is ready, and starts the demo, if any.
+fn announce_ready(greeting: &str, demo: Option<Demo>, node_config: &NodeConfig) {
+    println!("{greeting}");
+    notify_ready();
+    if let Some(demo) = demo {
+        demo.start(&node_config.data);
+    }
 }
 
 /// Opens the read models, and the files of the event log and of output.
