@@ -126,18 +126,25 @@ def one_node(nodes):
     return Api(port, (nodes.place / "data/admin.token").read_text().strip())
 
 
-def three_nodes(nodes):
+def configure_cluster(nodes: Nodes) -> None:
     storage = '[storage]\nmaster_key_file = "master.key"\n' if (nodes.place / FAKE_KEYS).exists() else ""
     (nodes.place / "cluster.toml").write_text(CLUSTER + storage)
     write_fake_keys(nodes.place)
+
+
+def mint_token(nodes: Nodes) -> str:
     key = nodes.place / "jwt.key"
+    mint = ["token", "mint", "--key-file", str(key), "--subject", "root", "--tenant", "acme", "--role", "admin", "--ttl", "1h"]
+    mint += ["--role", "cluster-admin"]
+    return subprocess.run([nodes.binary, *mint], env=nodes.environment, check=True, capture_output=True, text=True).stdout.strip()
+
+
+def three_nodes(nodes):
+    configure_cluster(nodes)
     for number, port in enumerate(API, 1):
         nodes.start(port, "server", "--config", "cluster.toml", "--node", str(number))
     nodes.ready()
-    mint = ["token", "mint", "--key-file", str(key), "--subject", "root", "--tenant", "acme", "--role", "admin", "--ttl", "1h"]
-    mint += ["--role", "cluster-admin"]
-    minted = subprocess.run([nodes.binary, *mint], env=nodes.environment, check=True, capture_output=True, text=True)
-    return Api(API[1], minted.stdout.strip())
+    return Api(API[1], mint_token(nodes))
 
 
 KINDS = {"one-node": one_node, "three-nodes": three_nodes}

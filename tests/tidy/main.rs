@@ -16,6 +16,8 @@ const FUNCTION_LINES_MAX: usize = 100;
 /// Module names that say nothing about what is in them.
 const VAGUE_NAMES: &[&str] =
     &["utils", "util", "common", "helpers", "helper", "types", "misc", "shared", "manager"];
+/// The sources of the pure core.
+const CORE: [&str; 4] = ["actors/domain/src", "crates/base/src", "crates/expression/src", "crates/schedule/src"];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -122,19 +124,18 @@ fn the_domain_has_no_io_dependencies() {
 }
 
 #[test]
-fn the_actors_do_not_depend_on_raft_http_or_storage() {
-    check_absent(
-        "escapement-actors",
-        &["openraft", "raft-log", "sled", "actix-web", "actix-http", "reqwest", "rand"],
-    );
-    check_absent("escapement-actors", &["escapement-raft", "escapement"]);
+fn the_actors_and_the_history_do_not_depend_on_raft_http_or_storage() {
+    for package in ["escapement-actors", "escapement-history"] {
+        check_absent(package, &["openraft", "raft-log", "sled", "actix-web", "actix-http", "reqwest", "rand"]);
+        check_absent(package, &["escapement-raft", "escapement"]);
+    }
 }
 
 #[test]
 fn the_raft_crate_does_not_depend_on_the_domain() {
     check_absent(
         "escapement-raft",
-        &["escapement-domain", "escapement-actors", "escapement", "sled", "actix-web"],
+        &["escapement-base", "escapement-actors", "escapement", "sled", "actix-web"],
     );
 }
 
@@ -148,7 +149,7 @@ fn no_layer_depends_on_what_it_must_not_contain() {
     check_absent("escapement-responses", &["escapement-node", "actix-web"]);
     check_absent("escapement-executor", &["escapement-store", "sled"]);
     check_absent("escapement-task-files", &["escapement-store", "sled"]);
-    check_absent("escapement-steps", &["escapement-domain", "escapement-formats"]);
+    check_absent("escapement-steps", &["escapement-base", "escapement-formats"]);
     assert_eq!(Vec::from_iter(dependents("escapement-steps")), ["escapement"], "only the binary runs a step");
     let mut own = Vec::from_iter(dependencies("escapement-smtp"));
     own.retain(|package| package.starts_with("escapement"));
@@ -352,7 +353,7 @@ fn the_core_has_no_unordered_map_and_no_float() {
         "ring::rand",
     ];
     let mut violations = Vec::new();
-    for (name, text) in sources().into_iter().filter(|(name, _)| name.starts_with("actors/domain/src")) {
+    for (name, text) in sources().into_iter().filter(|(name, _)| CORE.iter().any(|folder| name.starts_with(folder))) {
         for (number, line) in text.lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
             // serde requires these methods of a serializer and a deserializer, whether or not any type has a float.

@@ -4,20 +4,18 @@
 //! reads a clock, a random number, time zone data while applying, the environment, or an unordered map, so
 //! every replica that applies the same commands reaches the same state, bit for bit.
 //!
-//! Does not contain: tokio, actix, sled, openraft, HTTP or any other I/O.
+//! Does not contain: tokio, actix, sled, openraft, HTTP or any other I/O. Identifiers, time and the codec are in
+//! `escapement-base`, and schedules and expressions have crates of their own.
 //!
 //! A feature has its messages and values at the top of its module. Its `rules` have its part of the replicated state, and
 //! the code that decides commands and applies records.
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | `base` | identifiers, time, JSON without floats, every limit, the timer wheel and small containers |
-//! | `encoding` | the binary encoding, its format versions, and what each version added |
+//! | `encoding` | what each format version added, and how the later variants of enums are stored |
 //! | `messages` | commands, responses, events and records. A record is an event with its place in its tenant's hash chain |
 //! | `state` | [`ClusterState`](state::ClusterState): applying commands and records, deduplication, snapshots, and the memory accounts |
 //! | `old_rules` | the rules of old formats, as methods whose names start with `old_` |
-//! | `schedule` | cron expressions, intervals, time zones and calendars. The binary supplies the time zone data |
-//! | `expression` | conditions in a subset of CEL |
 //! | `tasks` | a task's `definition`, the `scheduling_rules` that decisions read, its `state`, and its `plan`, which only the proposer computes |
 //! | `starts` | whether an execution opens, for every way to start it; events, hooks, backfills, and which run counts |
 //! | `executions` | one execution and its attempts; bulk operations and test results |

@@ -1,0 +1,137 @@
+#!/usr/bin/env python3
+"""Opens every recording in the two ways that `released.py` does not: with one member dead, and from a backup.
+
+    degraded.py BINARY [RELEASE]
+
+A node serves only in the format of the last release or a newer one, so both ways must adopt that without help.
+Needs Python 3 and libfaketime.
+"""
+import json
+import re
+import socket
+import subprocess
+import sys
+import tarfile
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+# The modules beside this file must leave no cache in the work tree.
+sys.dont_write_bytecode = True
+import released  # noqa: E402
+from node_api import NOOP, Api, Json, create_task, wait_for  # noqa: E402
+
+# `released` has no type annotations.
+recordings: Any = released
+CODEC = (recordings.HERE.parents[1] / "crates/base/src/codec.rs").read_text()
+FORMATS = {name: int(number) for name, number in re.findall(r"pub const (\w+): u8 = (\d+);", CODEC)}
+
+
+def require(holds: bool, problem: str) -> None:
+    if not holds:
+        raise SystemExit(problem)
+
+
+def run(nodes: Any, *arguments: str) -> str:
+    command = [nodes.binary, *arguments]
+    ended = subprocess.run(command, cwd=nodes.place, env=nodes.environment, capture_output=True, text=True)
+    require(ended.returncode == 0, f"{' '.join(arguments[:2])}: {ended.stderr}")
+    return ended.stdout.strip()
+
+
+def newest_format(page: Json) -> int:
+    return max(int(event["data"]["version"]) for event in page["items"] if event["type"] == "FormatAdopted")
+
+
+def await_format(api: Api, version: int) -> None:
+    adoptions = "/api/audit/events?tenant=%24cluster&type=FormatAdopted"
+    wait_for(api, adoptions, lambda page: page["items"] and newest_format(page) == version)
+
+
+def check_serves_and_fires(api: Api, was: Json) -> None:
+    now = {
+        "task": {task["id"]: task for task in api.all("/api/scheduled-tasks/")},
+        "event": {str(event["seq"]): event for event in api.all("/api/audit/events")},
+    }
+    for task in was["task"].values():
+        # The end of a calendar's hold moves with the date.
+        task.pop("hold", None)
+    lost = [line for kind in now for line in recordings.differences(was[kind], now[kind], kind)]
+    require(not lost, "\n".join(lost[:20]))
+
+    beat = create_task(api, "beat", trigger={"type": "interval", "every": "1s"}, action=NOOP)
+    wait_for(api, f"{beat}/executions?status=succeeded", lambda page: page["items"])
+
+
+def with_dead_member(nodes: Any, was: Json, dead: int) -> None:
+    def start(node: int) -> None:
+        nodes.start(recordings.API[node - 1], "server", "--config", "cluster.toml", "--node", str(node))
+
+    recordings.configure_cluster(nodes)
+    living = [node for node in (1, 2, 3) if node != dead]
+    for node in living:
+        start(node)
+    nodes.ready()
+
+    token = recordings.mint_token(nodes)
+    api = Api(recordings.API[living[0] - 1], token)
+    check_serves_and_fires(api, was)
+    # The dead member may return with the last release, so nothing newer is adopted.
+    await_format(api, FORMATS["LAST_RELEASED"])
+
+    start(dead)
+    nodes.ready()
+    await_format(Api(recordings.API[dead - 1], token), FORMATS["VERSION"])
+
+
+def after_restore(nodes: Any, was: Json, data: str) -> None:
+    keys = []
+    if (nodes.place / recordings.FAKE_KEYS).exists():
+        recordings.write_fake_keys(nodes.place / "keys")
+        keys = ["--master-key-file", "keys/master.key"]
+    # No node has opened the directory, so the backup has the format of its release.
+    run(nodes, "backup", "create", "backup", "--data", data, *keys)
+    run(nodes, "backup", "restore", "backup", "--data", "restored", *keys)
+
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    nodes.start(port, "dev", "--listen", f"127.0.0.1:{port}", "--data", "restored")
+    nodes.ready()
+
+    api = Api(port, (nodes.place / "restored/admin.token").read_text().strip())
+    check_serves_and_fires(api, was)
+    await_format(api, FORMATS["VERSION"])
+
+
+def check(binary: str, archive: Path, how: str, scenario: Callable[..., None], argument: object) -> bool:
+    what = f"{archive.parent.name}, {archive.name.removesuffix('.tar.xz')}, {how}"
+    with tempfile.TemporaryDirectory() as scratch, recordings.Nodes(binary, Path(scratch)) as nodes:
+        with tarfile.open(archive) as packed:
+            packed.extractall(scratch)
+        was = json.loads((nodes.place / "answers.json").read_text())
+        nodes.environment |= recordings.clock_after(was["event"])
+        try:
+            scenario(nodes, was, argument)
+        except SystemExit as problem:
+            print(f"{what}: {problem}", flush=True)
+            return False
+    print(f"{what}: serves and fires", flush=True)
+    return True
+
+
+def main(binary: str, release: str = "*") -> bool:
+    results = []
+    for number, archive in enumerate(sorted(recordings.HERE.glob(f"{release}/three-nodes.tar.xz"))):
+        dead = number % 3 + 1
+        results.append(check(binary, archive, f"without node {dead}", with_dead_member, dead))
+        results.append(check(binary, archive.with_name("one-node.tar.xz"), "restored", after_restore, "data"))
+        results.append(check(binary, archive, "restored", after_restore, "data/2"))
+    print(f"{results.count(True)} passed, {results.count(False)} failed")
+    return bool(results) and all(results)
+
+
+if __name__ == "__main__":
+    if len(sys.argv) not in (2, 3):
+        sys.exit(__doc__)
+    sys.exit(not main(*sys.argv[1:]))
