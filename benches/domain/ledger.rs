@@ -5,7 +5,7 @@ use std::hint::black_box;
 
 use criterion::{Criterion, Throughput};
 use escapement_base::codec::CodecError;
-use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::{AttemptEnded, Event};
