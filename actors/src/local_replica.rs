@@ -119,7 +119,7 @@ impl LocalReplica {
             request.start_request(),
             Some(StartRequest::Backfill { .. } | StartRequest::CatchUp { .. } | StartRequest::MakeUp { .. })
         );
-        if has_instants { self.read(|replica| with_schedules(replica, origin, request)) } else { request }
+        if has_instants { self.read(|state| with_schedules(state, origin, request)) } else { request }
     }
 
     /// Marks the state as possibly outdated. As the leader, this node then fires nothing and serves no worker or agent.
@@ -193,7 +193,7 @@ impl LocalReplica {
     /// Whether the cluster's format has a capability.
     #[must_use]
     pub fn supports(&self, capability: Capability) -> bool {
-        self.read(|replica| replica.supports(capability))
+        self.read(|state| state.supports(capability))
     }
 
     /// Whether the state has a format before that of the last release, as a new cluster has too. A node then serves nothing.
@@ -339,10 +339,10 @@ mod tests {
             poison.push(changed.into());
         }
         poison.push([vec![VERSION], vec![0xff; 256 * 1024]].concat().into());
-        let machine = LocalReplica::default();
         let replica = LocalReplica::default();
-        let responses = machine.apply(1, &poison).expect("applied");
-        assert_eq!(Ok(&responses), replica.apply(1, &poison).as_ref());
+        let state = LocalReplica::default();
+        let responses = replica.apply(1, &poison).expect("applied");
+        assert_eq!(Ok(&responses), state.apply(1, &poison).as_ref());
         let refused = |bytes: &Bytes| {
             let response = CommandResponse::decode(bytes).expect("a valid response");
             matches!(response.outcome, Err(Rejection::Unreadable { .. }))
@@ -350,36 +350,36 @@ mod tests {
         assert_eq!(responses.len(), poison.len());
         assert!(responses[..good.len()].iter().all(refused), "a truncated command is rejected");
         assert!(responses.last().is_some_and(refused));
-        let responses = machine.apply(2, &[good]).expect("applied");
+        let responses = replica.apply(2, &[good]).expect("applied");
         let applied_response = CommandResponse::decode(&responses[0]).expect("a valid response");
         assert!(applied_response.outcome.is_ok(), "{applied_response:?}");
     }
 
     #[test]
     fn the_state_is_outdated_until_it_has_the_format_of_the_last_release() {
-        let replica = LocalReplica::default();
+        let state = LocalReplica::default();
         for (index, version) in (1..).zip([LAST_RELEASED - 1, LAST_RELEASED]) {
-            assert!(replica.is_outdated());
+            assert!(state.is_outdated());
             let request = Request::AdoptFormat { version, since: Since };
             let command = Command { stamp: Timestamp(1_000).into(), origin: Origin::Scheduler, request };
-            replica.apply(index, &[command.encode().into()]).expect("applied");
+            state.apply(index, &[command.encode().into()]).expect("applied");
         }
-        assert!(!replica.is_outdated());
+        assert!(!state.is_outdated());
     }
 
     /// Another version may understand the command, so rejecting it would diverge from those replicas.
     #[test]
     fn a_command_of_another_version_stops_the_replica_before_anything_of_its_entry_is_applied() {
-        let machine = LocalReplica::default();
+        let replica = LocalReplica::default();
         let mut foreign = join().to_vec();
         foreign[0] = VERSION + 1;
-        let error = machine.apply(7, &[join(), foreign.into()]).expect_err("not of this program");
+        let error = replica.apply(7, &[join(), foreign.into()]).expect_err("not of this program");
         let message = error.to_string();
         assert!(
             message.starts_with("entry 7 of the log cannot be applied: the command has format version"),
             "{message}"
         );
-        assert_eq!(machine.applied(), 0);
-        assert!(machine.read(|replica| replica.workers().is_empty()));
+        assert_eq!(replica.applied(), 0);
+        assert!(replica.read(|state| state.workers().is_empty()));
     }
 }

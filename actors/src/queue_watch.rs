@@ -49,11 +49,11 @@ impl fmt::Debug for QueueWatch {
 impl QueueWatch {
     /// Starts watching the state on the current `LocalSet`.
     #[must_use]
-    pub fn start(machine: &Arc<LocalReplica>) -> Self {
+    pub fn start(replica: &Arc<LocalReplica>) -> Self {
         let watch = Self(Arc::default());
         let rows = Arc::downgrade(&watch.0);
-        let machine_of_task = Arc::downgrade(machine);
-        let ((), mut applied) = machine.subscribe(|_, _| ());
+        let machine_of_task = Arc::downgrade(replica);
+        let ((), mut applied) = replica.subscribe(|_, _| ());
         crate::concurrency::spawn_local(async move {
             while let Some(entry) = applied.recv().await {
                 if entry.restored || !entry.records.is_empty() {
@@ -102,26 +102,26 @@ impl QueueWatch {
 }
 
 /// Wakes as many waiters as there are available executions. Returns `None` if the watch was dropped.
-fn wake_waiters(rows: &Weak<WaitLists>, machine: &Weak<LocalReplica>) -> Option<()> {
+fn wake_waiters(rows: &Weak<WaitLists>, replica: &Weak<LocalReplica>) -> Option<()> {
     let rows = rows.upgrade()?;
-    let machine = machine.upgrade()?;
+    let replica = replica.upgrade()?;
     if !rows.0.lock().rows.is_empty() {
-        machine.read(|replica| rows.wake(replica));
+        replica.read(|state| rows.wake(state));
     }
     Some(())
 }
 
 impl WaitLists {
-    fn wake(&self, replica: &ClusterState) {
+    fn wake(&self, state: &ClusterState) {
         let rows = &mut self.0.lock().rows;
-        let queues = replica.queue();
+        let queues = state.queue();
         // Iterate the smaller side: there may be thousands of queues with workers and no work, or the
         // reverse.
         let mut candidates: Vec<QueueKey> = if queues.runnable_queues().len() + queues.blocked_queues().len()
             < rows.len()
         {
             let key =
-                |(tenant, queue): (_, &Arc<str>)| Some((replica.tenant_name(tenant)?.clone(), queue.clone()));
+                |(tenant, queue): (_, &Arc<str>)| Some((state.tenant_name(tenant)?.clone(), queue.clone()));
             queues.runnable_queues().chain(queues.blocked_queues()).filter_map(key).collect()
         } else {
             rows.keys().cloned().collect()
@@ -131,11 +131,11 @@ impl WaitLists {
         for key in candidates {
             let Some(row) = rows.get_mut(&key) else { continue };
             let (tenant, queue) = &key;
-            let Some(number) = replica.tenant_number(tenant) else { continue };
+            let Some(number) = state.tenant_number(tenant) else { continue };
             // If limits block all work, wake one worker so that it registers its demand.
             let count =
                 queues.waiting_in(number, queue).max(usize::from(queues.is_unattended(number, queue)));
-            let unavailable = if count > 0 { replica.unavailable_workers(number, queue) } else { 0 };
+            let unavailable = if count > 0 { state.unavailable_workers(number, queue) } else { 0 };
             wake_first(row, count + unavailable);
             if row.is_empty() {
                 rows.remove(&key);

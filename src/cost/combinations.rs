@@ -203,13 +203,13 @@ fn quiet_workflow() -> Definition {
 
 /// The state machine, with one command in each entry.
 struct Log {
-    machine: LocalReplica,
+    replica: LocalReplica,
     index: u64,
 }
 
 impl Log {
     fn new(version: u8) -> Self {
-        let mut log = Self { machine: LocalReplica::default(), index: 0 };
+        let mut log = Self { replica: LocalReplica::default(), index: 0 };
         log.apply(None, Request::AdoptFormat { version, since: Since });
         log
     }
@@ -227,7 +227,7 @@ impl Log {
             })
         });
         let command = Bytes::from(Command { stamp: NOW.into(), origin, request }.encode());
-        let responses = self.machine.apply(self.index, &[command]).expect("of this version");
+        let responses = self.replica.apply(self.index, &[command]).expect("of this version");
         CommandResponse::decode(&responses[0]).expect("a response").outcome.expect("accepted")
     }
 
@@ -244,8 +244,7 @@ impl Log {
     }
 
     fn open_executions(&self, tenant: &str) -> u64 {
-        self.machine
-            .read(|replica| replica.used(replica.tenant_number(tenant).expect("known")).open_executions)
+        self.replica.read(|state| state.used(state.tenant_number(tenant).expect("known")).open_executions)
     }
 }
 
@@ -302,7 +301,7 @@ fn a_huge_run_of_format_22_replays_in_bounded_memory_and_can_be_cancelled() {
             assert!(log.open_executions("busy") > 5_000);
             log.apply(None, Request::AdoptFormat { version: VERSION, since: Since });
             log.apply(Some("busy"), Request::CancelRun { run });
-            while log.machine.read(|replica| replica.left_over()) {
+            while log.replica.read(|state| state.left_over()) {
                 log.apply(None, Request::Continue);
             }
             assert_eq!(log.open_executions("busy"), 0);

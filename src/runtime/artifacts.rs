@@ -95,7 +95,7 @@ type UploadsInUse = RefCell<BTreeMap<(TenantId, TaskId), Option<BTreeMap<Executi
 #[derive(Clone)]
 pub(super) struct ArtifactUpkeep {
     artifacts: DiskArtifacts,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     projections: Projections,
     service: Service,
     keep: Duration,
@@ -106,7 +106,7 @@ impl ArtifactUpkeep {
         let keep = config.execution.keep_artifacts;
         Self {
             artifacts,
-            machine: node.machine.clone(),
+            replica: node.replica.clone(),
             projections: node.projections.clone(),
             service: node.service.clone(),
             keep,
@@ -123,7 +123,7 @@ impl ArtifactUpkeep {
         let mut erased = BTreeMap::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let deletions = self.machine.read(|state| state.deletions().clone());
+            let deletions = self.replica.read(|state| state.deletions().clone());
             // A task's own period can be far shorter than the node's, so runs are as frequent as their cost allows.
             let is_affordable = SystemClock.monotonic()
                 >= last_prune + (took * TASKS_INTERVAL_FACTOR).max(TASKS_INTERVAL_MIN);
@@ -187,20 +187,20 @@ impl ArtifactUpkeep {
     ) -> bool {
         // Fencing tokens grow with the tenant's log, so they tell a deleted tenant from its successor.
         let deleted_at = self
-            .machine
+            .replica
             .read(|state| Some(state.token_at(key.tenant, state.deletions().get(&key.tenant)?.sequence)));
         if deleted_at.is_some_and(|deleted_at| key.token <= deleted_at) {
             return true;
         }
         let is_copy = self
-            .machine
+            .replica
             .read(|state| state.tenant_name(key.tenant).is_some_and(|it| original_of(it).is_some()));
         // The files of an aborted arrival can be ahead of its records.
-        if is_copy && self.machine.read(|state| state.is_gone(key.tenant)) {
+        if is_copy && self.replica.read(|state| state.is_gone(key.tenant)) {
             return true;
         }
         let is_upload = Upload::bytes_of_token(key.token).is_some();
-        let has_task = || self.machine.read(|state| state.task(key.tenant, key.task).is_some());
+        let has_task = || self.replica.read(|state| state.task(key.tenant, key.task).is_some());
         if is_upload && deleted_at.is_some() && !has_task() && !is_copy {
             return true;
         }
@@ -226,7 +226,7 @@ impl ArtifactUpkeep {
             return false;
         }
         let Ok(run) = row.map(|row| row.outermost_run(find)).transpose() else { return false };
-        self.machine.read(|state| {
+        self.replica.read(|state| {
             let is_open = run.is_some_and(|run| state.execution(run).is_some());
             // During a move, the open runs and legal holds may be in the state of the other shard.
             let is_in_transit = is_copy && state.is_moving(key.tenant);

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 /// Lets a task write backups of the cluster on the node that runs it.
 pub(super) fn backups(
     cluster: Arc<str>,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     read_models: Projections,
     clock: Arc<dyn Clock>,
     vault: Vault,
@@ -27,7 +27,7 @@ pub(super) fn backups(
 ) -> Backups {
     Arc::new(move |parameters| {
         let cluster = cluster.clone();
-        let machine = machine.clone();
+        let replica = replica.clone();
         let clock = clock.clone();
         let read_models = read_models.clone();
         let vault = vault.clone();
@@ -40,7 +40,7 @@ pub(super) fn backups(
             }
             let events = events_of(ReadModels::new(read_models.clone()));
             let hold = read_models.log().hold();
-            let contents = Contents::freeze(&cluster, clock.now(), &machine, events, hold);
+            let contents = Contents::freeze(&cluster, clock.now(), &replica, events, hold);
             let contents = contents.encrypted(&vault, &*entropy).with_uploads(uploads);
             let folded = read_models.wait_folded(contents.manifest().log_index).await;
             folded.map_err(|failure| failure.to_string())?;

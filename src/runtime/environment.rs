@@ -57,7 +57,7 @@ pub(super) fn build_environment(
     Credentials { keys, vault, mail, is_temporary }: Credentials<'_>,
     Telemetry { metrics, spans }: Telemetry<'_>,
     NodeDisk { disk_space, artifacts }: NodeDisk,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     reloader: Option<Arc<Reloader>>,
 ) -> NodeEnvironment {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
@@ -68,11 +68,11 @@ pub(super) fn build_environment(
         Some(shared) => callbacks.with_shared_secret(&shared),
         None => callbacks,
     };
-    let secrets = secret_source(machine.clone(), vault.clone());
+    let secrets = secret_source(replica.clone(), vault.clone());
     let site = (&*node_config.public_url, keys.secret_for(ProblemLink::PURPOSE));
     let id_tokens = id_token_source(
         &node_config.public_url,
-        machine.clone(),
+        replica.clone(),
         (keys.clone(), vault.clone()),
         clock.clone(),
     );
@@ -85,7 +85,7 @@ pub(super) fn build_environment(
         work: node_config.data.join("work"),
         callbacks: callbacks.clone(),
         secrets,
-        secret_guard: secret_guard(machine.clone()),
+        secret_guard: secret_guard(replica.clone()),
         id_tokens,
         artifacts: None,
     };
@@ -105,7 +105,7 @@ pub(super) fn build_environment(
     let make = move |projections: &Projections, service: &Service| -> Result<Executors, String> {
         let backups = backups(
             cluster,
-            machine.clone(),
+            replica.clone(),
             projections.clone(),
             executor_clock.clone(),
             backup_vault,
@@ -114,7 +114,7 @@ pub(super) fn build_environment(
         );
         service.start_service().link_runs_to(&public_url);
         service.agent_service().issue_id_tokens_with(options.id_tokens.clone());
-        let housekeeping = housekeeping(machine, projections.clone(), executor_clock.clone(), retention);
+        let housekeeping = housekeeping(replica, projections.clone(), executor_clock.clone(), retention);
         let options =
             ExecutorOptions { artifacts: Some(artifact_exchange(service.clone(), store)), ..options };
         let (executors, runner) =
@@ -186,17 +186,17 @@ pub(super) fn find_warnings(config: &Config, node_config: &NodeConfig) -> Vec<St
 
 /// The built-in housekeeping operation, which prunes expired data on the node that runs it.
 fn housekeeping(
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     projections: Projections,
     clock: Arc<dyn Clock>,
     retention: Retention,
 ) -> Housekeeping {
     Arc::new(move || {
-        let machine = machine.clone();
+        let replica = replica.clone();
         let projections = projections.clone();
         let clock = clock.clone();
         Box::pin(async move {
-            let Pruned { executions, output } = retention.enforce(&machine, &projections, &*clock).await?;
+            let Pruned { executions, output } = retention.enforce(&replica, &projections, &*clock).await?;
             Ok(format!(r#"{{"executions_removed":{executions},"output_removed":{output}}}"#))
         })
     })

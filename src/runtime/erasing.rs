@@ -22,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The stores that hold tenant data on a node.
 pub(super) struct Eraser {
-    pub(super) machine: Arc<LocalReplica>,
+    pub(super) replica: Arc<LocalReplica>,
     pub(super) projections: Projections,
     pub(super) group: Group,
     /// The data directory.
@@ -35,7 +35,7 @@ impl Eraser {
         let mut done = BTreeMap::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let deletions = self.machine.read(|state| state.deletions().clone());
+            let deletions = self.replica.read(|state| state.deletions().clone());
             for (tenant, deletion) in deletions {
                 if done.get(&tenant) == Some(&deletion) {
                     continue;

@@ -50,9 +50,9 @@ pub(super) struct Eviction(ProgramFiles, io::Result<()>);
 
 impl Eviction {
     /// Without the state, it names the tenant by its number.
-    pub(super) fn log(&self, machine: Option<&LocalReplica>) {
+    pub(super) fn log(&self, replica: Option<&LocalReplica>) {
         let Self(ProgramFiles { path, bytes, tenant, run, .. }, result) = self;
-        let name = |id| machine?.read(|replica| Some(replica.tenant_name(id)?.to_string()));
+        let name = |id| replica?.read(|state| Some(state.tenant_name(id)?.to_string()));
         let tenant = tenant.map(|id| name(id).unwrap_or_else(|| format!("#{}", id.0)));
         tracing::warn!(
             tenant = tenant.map(tracing::field::display),
@@ -122,11 +122,11 @@ fn choose(mut files: Vec<ProgramFiles>, lack: u64, allowance: u64) -> Vec<Progra
 }
 
 /// Evicts on a thread of its own, because it walks and removes trees, until the node is dropped.
-pub(super) fn start_evicting(data: PathBuf, machine: &Arc<LocalReplica>, disk_space: Arc<DiskSpaceWatch>) {
-    let machine = Arc::downgrade(machine);
+pub(super) fn start_evicting(data: PathBuf, replica: &Arc<LocalReplica>, disk_space: Arc<DiskSpaceWatch>) {
+    let replica = Arc::downgrade(replica);
     let work = move || {
-        while machine.strong_count() > 0 {
-            std::thread::sleep(relieve(&data, &machine, &disk_space).max(CHECK_INTERVAL));
+        while replica.strong_count() > 0 {
+            std::thread::sleep(relieve(&data, &replica, &disk_space).max(CHECK_INTERVAL));
         }
     };
     if let Err(error) = std::thread::Builder::new().name("eviction".into()).spawn(work) {
@@ -135,7 +135,7 @@ pub(super) fn start_evicting(data: PathBuf, machine: &Arc<LocalReplica>, disk_sp
 }
 
 /// Evicts what is needed now, and returns how long to wait.
-fn relieve(data: &Path, machine: &Weak<LocalReplica>, disk_space: &DiskSpaceWatch) -> Duration {
+fn relieve(data: &Path, replica: &Weak<LocalReplica>, disk_space: &DiskSpaceWatch) -> Duration {
     let shortage = || {
         let (usable, reserve) = disk_space.usable_and_reserve()?;
         let lack = reserve.saturating_add(reserve / MARGIN_PART).saturating_sub(usable);
@@ -146,10 +146,10 @@ fn relieve(data: &Path, machine: &Weak<LocalReplica>, disk_space: &DiskSpaceWatc
     }
 
     let (mut files, pause) = paced(|| survey(data));
-    let Some(machine) = machine.upgrade() else { return Duration::ZERO };
-    machine.read(|replica| {
+    let Some(replica) = replica.upgrade() else { return Duration::ZERO };
+    replica.read(|state| {
         for files in &mut files {
-            match files.run.and_then(|id| replica.execution(id)) {
+            match files.run.and_then(|id| state.execution(id)) {
                 Some(open) => {
                     files.tenant = Some(open.tenant);
                     files.run = Some(open.run());
@@ -162,7 +162,7 @@ fn relieve(data: &Path, machine: &Weak<LocalReplica>, disk_space: &DiskSpaceWatc
 
     // The walk takes time, in which space may have been freed.
     let evictions = shortage().map_or_else(Vec::new, |(lack, allowance)| free(files, lack, allowance));
-    evictions.iter().for_each(|eviction| eviction.log(Some(&machine)));
+    evictions.iter().for_each(|eviction| eviction.log(Some(&replica)));
     if evictions.is_empty() { pause } else { SETTLE_DELAY }
 }
 

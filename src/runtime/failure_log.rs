@@ -23,7 +23,7 @@ const LINES_PER_TASK_MAX: u32 = 5;
 
 /// See the [module](self).
 pub(super) struct FailureLog {
-    machine: Weak<LocalReplica>,
+    replica: Weak<LocalReplica>,
     clock: Arc<dyn Clock>,
     window: Window,
 }
@@ -53,8 +53,8 @@ impl Window {
 }
 
 impl FailureLog {
-    pub(super) fn new(machine: Weak<LocalReplica>, clock: Arc<dyn Clock>) -> Self {
-        Self { machine, clock, window: Window::default() }
+    pub(super) fn new(replica: Weak<LocalReplica>, clock: Arc<dyn Clock>) -> Self {
+        Self { replica, clock, window: Window::default() }
     }
 
     /// Logs the record if it ends an execution in failure, or skips it for lack of memory.
@@ -78,9 +78,9 @@ impl FailureLog {
         if !self.admit(task) {
             return;
         }
-        let machine = self.machine.upgrade();
+        let replica = self.replica.upgrade();
         let tenant =
-            machine.and_then(|machine| machine.read(|replica| replica.tenant_name(header.tenant).cloned()));
+            replica.and_then(|replica| replica.read(|replica| replica.tenant_name(header.tenant).cloned()));
         let class = ended.and_then(|ended| ended.failure);
         tracing::warn!(
             tenant = tenant.as_deref(),

@@ -52,7 +52,7 @@ struct Host {
     labels: Arc<Labels>,
     directory: PathBuf,
     disk_space: Arc<DiskSpaceWatch>,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     service: Service,
     settings: watch::Receiver<HostSettings>,
     stop: CancellationToken,
@@ -72,7 +72,7 @@ impl NodeHost {
             labels: Arc::new(node_config.labels.clone()),
             directory: node_config.data.join(HOST),
             disk_space,
-            machine: node.machine.clone(),
+            replica: node.replica.clone(),
             service: node.service.clone(),
             settings: settings.subscribe(),
             stop: stop.clone(),
@@ -99,12 +99,12 @@ impl Host {
     }
 
     async fn until_needed(&self) {
-        self.machine.until_current().await;
-        let (id, mut applied) = (self.id(), self.machine.watch_applied());
-        while !self.machine.read(|replica| {
+        self.replica.until_current().await;
+        let (id, mut applied) = (self.id(), self.replica.watch_applied());
+        while !self.replica.read(|state| {
             !self.labels.is_empty()
-                || replica.agents().get(&id).is_some()
-                || replica.queue().waits_for_node_host(&id.1)
+                || state.agents().get(&id).is_some()
+                || state.queue().waits_for_node_host(&id.1)
         }) {
             tokio::time::sleep(CHECK_INTERVAL).await;
             // It cannot fail, because the machine has the sender.

@@ -22,7 +22,7 @@ const SNAPSHOT_COPIES: u64 = 2;
 /// See the [module](self).
 pub(super) struct LogCompaction {
     group: Group,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     disk_space: Arc<DiskSpaceWatch>,
     /// The data directory.
     data: PathBuf,
@@ -35,7 +35,7 @@ impl LogCompaction {
         let file_bytes = options.log_file_bytes as u64;
         Self {
             group: node.group.clone(),
-            machine: node.machine.clone(),
+            replica: node.replica.clone(),
             disk_space,
             data: data.to_owned(),
             file_bytes,
@@ -61,7 +61,7 @@ impl LogCompaction {
         }
 
         // A snapshot must free more than it takes, and must fit: a node that cannot write it exits.
-        let snapshot = SNAPSHOT_COPIES * self.machine.read(|state| state.memory_usage(None).total());
+        let snapshot = SNAPSHOT_COPIES * self.replica.read(|state| state.memory_usage(None).total());
         let fits = self.disk_space.disk().space().is_ok_and(|space| space.free > snapshot);
         let status = self.group.status();
         if fits && removable > snapshot && status.snapshot.unwrap_or(0) < status.applied {

@@ -22,7 +22,7 @@ pub(super) fn keep_limits_current(
     disk_space: Arc<DiskSpaceWatch>,
 ) -> impl Future<Output = ()> + use<> {
     let id = node.id;
-    let machine = node.machine.clone();
+    let replica = node.replica.clone();
     let service = node.service.clone();
     let group = node.group.clone();
     let leadership = node.log.leadership();
@@ -32,10 +32,10 @@ pub(super) fn keep_limits_current(
     }
 
     async move {
-        let mut applied = machine.watch_applied();
+        let mut applied = replica.watch_applied();
         loop {
-            disk_space.set_state_bytes(machine.read(|state| state.memory_usage(None).total()));
-            if machine.is_outdated() {
+            disk_space.set_state_bytes(replica.read(|state| state.memory_usage(None).total()));
+            if replica.is_outdated() {
                 if applied.changed().await.is_err() {
                     return;
                 }
@@ -44,7 +44,7 @@ pub(super) fn keep_limits_current(
 
             let members = group.status().members;
             let is_leader = leadership.borrow().leading;
-            let request = machine.read(|state| {
+            let request = replica.read(|state| {
                 if members.contains_key(&id.0) && state.node_memory().get(&id) != bytes.as_ref() {
                     return Some(MemoryRequest::Report { node: id, bytes });
                 }
@@ -56,7 +56,7 @@ pub(super) fn keep_limits_current(
             });
 
             if request == Some(MemoryRequest::Review) {
-                machine.read(log_high_accounts);
+                replica.read(log_high_accounts);
             }
             if let Some(request) = request
                 && let Err(error) = service.limit_service().submit_memory_request(id, request).await

@@ -81,10 +81,10 @@ pub(super) fn sample_raft_on_scrape(group: Group, metrics: &Metrics) {
 /// Counts executions and attempts that end, and logs failed executions, until the state is dropped. Only the
 /// leader does, so that a sum over the nodes counts each once. A workflow counts as one execution, and the
 /// attempts are those of its steps.
-pub(super) async fn count_outcomes(machine: Arc<LocalReplica>, metrics: Metrics) {
-    let ((), mut entries) = machine.subscribe(|_, _| ());
-    let mut failures = FailureLog::new(Arc::downgrade(&machine), Arc::new(SystemClock));
-    drop(machine);
+pub(super) async fn count_outcomes(replica: Arc<LocalReplica>, metrics: Metrics) {
+    let ((), mut entries) = replica.subscribe(|_, _| ());
+    let mut failures = FailureLog::new(Arc::downgrade(&replica), Arc::new(SystemClock));
+    drop(replica);
     loop {
         let applied = tokio::select! {
             applied = entries.recv() => applied,

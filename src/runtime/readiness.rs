@@ -19,14 +19,14 @@ pub(super) const OPTIONAL_STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Resolves when this node's state has its worker, the members' common format, its memory and, if it has labels, its host.
 pub(super) fn registration(node: &Node, config: &NodeConfig) -> LocalBoxFuture<'static, ()> {
     let id = node.id;
-    let machine = node.machine.clone();
+    let replica = node.replica.clone();
     let dispatcher = node.dispatcher.clone();
     let format_adopted = node.format_adopted();
     let is_host = !config.labels.is_empty();
 
     Box::pin(async move {
-        let mut applied = machine.watch_applied();
-        let has_joined = |incarnation| machine.read(|state| state.workers().contains_key(&(id, incarnation)));
+        let mut applied = replica.watch_applied();
+        let has_joined = |incarnation| replica.read(|state| state.workers().contains_key(&(id, incarnation)));
         while !dispatcher.status().await.is_some_and(|status| has_joined(status.incarnation)) {
             // It cannot fail, because the machine has the sender.
             let _ = applied.changed().await;
@@ -37,7 +37,7 @@ pub(super) fn registration(node: &Node, config: &NodeConfig) -> LocalBoxFuture<'
         let lacks_memory = |state: &ClusterState| !state.node_memory().contains_key(&id);
         let optional = async {
             format_adopted.await;
-            while is_host && machine.read(lacks_host) || machine.read(lacks_memory) {
+            while is_host && replica.read(lacks_host) || replica.read(lacks_memory) {
                 let _ = applied.changed().await;
             }
         };

@@ -97,20 +97,20 @@ impl Retention {
     }
 
     /// Prunes, and maintains the rollups of what remains, for the lifetime of the node.
-    pub(super) async fn run(self, machine: Arc<LocalReplica>, projections: Projections, timer: PruneTimer) {
+    pub(super) async fn run(self, replica: Arc<LocalReplica>, projections: Projections, timer: PruneTimer) {
         tokio::join!(
-            self.prune_periodically(&machine, &projections, &timer),
-            prune_tasks_periodically(&machine, &projections),
+            self.prune_periodically(&replica, &projections, &timer),
+            prune_tasks_periodically(&replica, &projections),
             roll_up_periodically(&projections)
         );
     }
 
-    async fn prune_periodically(self, machine: &LocalReplica, projections: &Projections, timer: &PruneTimer) {
+    async fn prune_periodically(self, replica: &LocalReplica, projections: &Projections, timer: &PruneTimer) {
         let pause = (self.executions.min(self.output).min(self.verdicts) / RUNS_PER_PERIOD)
             .clamp(PRUNE_INTERVAL_MIN, PRUNE_INTERVAL_MAX);
         loop {
             timer.wait(pause).await;
-            match self.enforce(machine, projections, &SystemClock).await {
+            match self.enforce(replica, projections, &SystemClock).await {
                 Ok(pruned) if pruned != Pruned::default() => {
                     tracing::debug!(?pruned, "pruned old executions and output")
                 }
@@ -123,12 +123,12 @@ impl Retention {
     /// Prunes expired data now, and returns how much was removed.
     pub(super) async fn enforce(
         self,
-        machine: &LocalReplica,
+        replica: &LocalReplica,
         projections: &Projections,
         clock: &dyn Clock,
     ) -> Result<Pruned, String> {
         let now = clock.now();
-        let mut own = own_retentions(machine).await;
+        let mut own = own_retentions(replica).await;
         // The state no longer has deleted tasks.
         let with_deleted = projections.own_retentions_before(now, span(self.executions)).await;
         own.append(&mut with_deleted.map_err(|error| error.to_string())?);
@@ -183,10 +183,10 @@ fn moving_chains(state: &ClusterState) -> BTreeSet<TenantId> {
 }
 
 /// The `keep_executions` of the tasks that set it and have run.
-async fn own_retentions(machine: &LocalReplica) -> BTreeMap<(TenantId, TaskId), Span> {
+async fn own_retentions(replica: &LocalReplica) -> BTreeMap<(TenantId, TaskId), Span> {
     let mut found = BTreeMap::new();
     for chunk in
-        (0..).map_while(|index: usize| machine.read(|state| state.tasks().chunks().get(index).cloned()))
+        (0..).map_while(|index: usize| replica.read(|state| state.tasks().chunks().get(index).cloned()))
     {
         let tasks = chunk.0.iter().flatten().filter(|task| task.activity.last_execution.is_some());
         found.extend(tasks.filter_map(|task| Some(((task.tenant, task.id), task.rules.keep_executions?))));
@@ -211,13 +211,13 @@ async fn prune_tasks(
     Ok(removed)
 }
 
-async fn prune_tasks_periodically(machine: &LocalReplica, projections: &Projections) {
+async fn prune_tasks_periodically(replica: &LocalReplica, projections: &Projections) {
     let mut took = Duration::ZERO;
     loop {
         tokio::time::sleep((took * TASKS_INTERVAL_FACTOR).clamp(TASKS_INTERVAL_MIN, PRUNE_INTERVAL_MAX))
             .await;
         let began = SystemClock.monotonic();
-        if let Err(error) = prune_tasks(&own_retentions(machine).await, projections, SystemClock.now()).await
+        if let Err(error) = prune_tasks(&own_retentions(replica).await, projections, SystemClock.now()).await
         {
             tracing::warn!(%error, "cannot prune the executions of tasks with keep_executions");
         }
@@ -241,7 +241,7 @@ pub(super) struct EventRetention {
     keep: KeepEvents,
     history_bytes: Option<u64>,
     data: PathBuf,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     projections: Projections,
     service: Service,
     /// Held while events are pruned, because compaction snapshots are staged under one name.
@@ -254,7 +254,7 @@ impl EventRetention {
             keep: config.storage.keep_events.clone(),
             history_bytes: config.keep_history_bytes(),
             data: data.to_owned(),
-            machine: node.machine.clone(),
+            replica: node.replica.clone(),
             projections: node.projections.clone(),
             service: node.service.clone(),
             pruning: tokio::sync::Mutex::default(),
@@ -287,7 +287,7 @@ impl EventRetention {
     /// Archives or removes the events before the cutoff for each tenant's name.
     async fn prune_events(&self, cutoff: &dyn Fn(&str) -> Option<Timestamp>) -> Result<(), Failure> {
         let _pruning = self.pruning.lock().await;
-        let before = self.machine.read(|state| {
+        let before = self.replica.read(|state| {
             let with_cutoff = |tenant| Some((tenant, cutoff(state.tenant_name(tenant)?)?));
             prunable_chains(state).into_iter().filter_map(with_cutoff).collect_tree()
         });
@@ -325,8 +325,8 @@ impl EventRetention {
 
         // A node that is starting or partitioned may not know the latest legal holds.
         self.service.ready().await?;
-        let tenants = self.machine.read(prunable_chains);
-        let with_output = self.machine.read(may_prune_output);
+        let tenants = self.replica.read(prunable_chains);
+        let with_output = self.replica.read(may_prune_output);
         let projections = self.projections.clone();
         let cutoff = web::block(move || projections.cutoff_to_free(excess, &tenants, with_output)).await??;
         let cutoff =

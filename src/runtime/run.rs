@@ -263,7 +263,7 @@ async fn serve(
     let directory = prepare_directory(directory, data_keys.as_ref()).await;
     let reloader = source.map(|source| Reloader::new(source, &config, &node_config, data_keys.clone()));
     let metrics = Metrics::new(node_config.id.0);
-    let machine = shards::new_machine(&config);
+    let replica = shards::new_replica(&config);
     let traces = Tracing::start(&config.traces_of(node_config.id), &metrics).map_err(RunError::Traces)?;
     let tls = config.load_tls(&node_config)?;
     let (transport, formation) =
@@ -274,12 +274,12 @@ async fn serve(
     let simulated_past =
         demo.as_ref().and_then(|_| Demo::simulated_past(&config, &node_config.data, disk.artifacts.clone()));
     let (storage, files) = open_stores(&config, &node_config, data_keys)?;
-    log_runtime.spawn(allocator::keep_blocks_while_busy(machine.clone()));
+    log_runtime.spawn(allocator::keep_blocks_while_busy(replica.clone()));
     let credentials = Credentials { keys: &keys, vault, mail, is_temporary: false };
     let telemetry = Telemetry { metrics: &metrics, spans: &traces.spans };
     let dependencies = NodeDependencies {
         node: node_config.id,
-        machine: machine.clone(),
+        replica: replica.clone(),
         raft: log_options(&config),
         disk: directory.into(),
         transport,
@@ -295,7 +295,7 @@ async fn serve(
             credentials,
             telemetry,
             disk,
-            machine,
+            replica,
             reloader.clone(),
         ),
     };
@@ -429,21 +429,21 @@ fn spawn_background_tasks(
     concurrency::spawn_local(async move { service.write_activities(id).await });
     let service = node.service.clone();
     concurrency::spawn_local(async move { service.schedule_service().keep_schedules_indexed().await });
-    let machine = node.machine.clone();
+    let replica = node.replica.clone();
     let projections = node.projections.clone();
-    concurrency::spawn_local(Retention::of(config).run(machine.clone(), projections.clone(), timer.clone()));
+    concurrency::spawn_local(Retention::of(config).run(replica.clone(), projections.clone(), timer.clone()));
     concurrency::spawn_local(keep_second_copies(node.service.clone(), file_retention(config)));
     concurrency::spawn_local(record_own_samples(node.service.clone(), node.id, node_config.data.clone()));
     node.service.alert_service().watch_disks(config.keep_history_bytes());
     concurrency::spawn_local(EventRetention::new(config, &node_config.data, node).run(timer.clone()));
     let group = node.group.clone();
     let data = node_config.data.clone();
-    let eraser = Eraser { machine: machine.clone(), projections: projections.clone(), group, data };
+    let eraser = Eraser { replica: replica.clone(), projections: projections.clone(), group, data };
     concurrency::spawn_local(eraser.run());
     concurrency::spawn_local(
         LogCompaction::new(node, &node_config.data, timer.disk_space.clone(), &log_options(config)).run(),
     );
-    start_evicting(node_config.data.clone(), &node.machine, timer.disk_space.clone());
+    start_evicting(node_config.data.clone(), &node.replica, timer.disk_space.clone());
     concurrency::spawn_local(keep_spare_space(node_config.data.clone(), timer.disk_space.clone()));
     concurrency::spawn_local(
         Repairs::of(&node_config.data).keep_submitting(node.service.clone(), node_config.id),
@@ -454,13 +454,13 @@ fn spawn_background_tasks(
         metrics.clone(),
     ));
     concurrency::spawn_local(Scrub::new(config, &node_config.data, node, metrics.clone()).run());
-    concurrency::spawn_local(count_outcomes(machine.clone(), metrics.clone()));
-    concurrency::spawn_local(trace_executions(machine.clone(), spans, metrics.clone()));
+    concurrency::spawn_local(count_outcomes(replica.clone(), metrics.clone()));
+    concurrency::spawn_local(trace_executions(replica.clone(), spans, metrics.clone()));
     concurrency::spawn_local(log_cluster_changes(node.group.clone(), config.raft.heartbeat));
     concurrency::spawn_local(super::memory::keep_limits_current(node, timer.disk_space.clone()));
     sample_raft_on_scrape(node.group.clone(), &metrics);
     concurrency::spawn_local(super::task_health::sample(node.service.clone(), metrics.clone()));
-    concurrency::spawn_local(sample_gauges(machine, projections, metrics));
+    concurrency::spawn_local(sample_gauges(replica, projections, metrics));
 }
 
 /// If the read models are damaged, logs that once, records the rebuild and returns the error.
@@ -556,17 +556,17 @@ async fn enter_cluster(node: &Node, config: &NodeConfig, membership: Membership)
 }
 
 /// Samples the gauges once per second.
-async fn sample_gauges(machine: Arc<LocalReplica>, projections: Projections, metrics: Metrics) {
+async fn sample_gauges(replica: Arc<LocalReplica>, projections: Projections, metrics: Metrics) {
     let number = |value: usize| i64::try_from(value).unwrap_or(i64::MAX);
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        machine.read(|replica| {
-            metrics.queue_depth.set(number(replica.queue_depth()));
-            metrics.breakers_are(replica.queue().breakers().map(|(_, _, known)| known.state.name()));
-            metrics.notifications.sample(replica.notifications());
-            metrics.monitors.sample(replica);
-            metrics.memory.sample(replica);
-            metrics.agents.sample(replica);
+        replica.read(|state| {
+            metrics.queue_depth.set(number(state.queue_depth()));
+            metrics.breakers_are(state.queue().breakers().map(|(_, _, known)| known.state.name()));
+            metrics.notifications.sample(state.notifications());
+            metrics.monitors.sample(state);
+            metrics.memory.sample(state);
+            metrics.agents.sample(state);
         });
         metrics.read_model_lag.set(projections.lag());
     }

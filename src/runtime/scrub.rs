@@ -53,7 +53,7 @@ pub(super) struct Scrub {
     keep_output: Duration,
     /// The data directory.
     data: PathBuf,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     projections: Projections,
     group: Group,
     metrics: Metrics,
@@ -79,7 +79,7 @@ impl Scrub {
             config: config.storage.scrub,
             keep_output: config.execution.keep_output,
             data: data.to_owned(),
-            machine: node.machine.clone(),
+            replica: node.replica.clone(),
             projections: node.projections.clone(),
             group: node.group.clone(),
             metrics,
@@ -112,7 +112,7 @@ impl Scrub {
     }
 
     async fn yield_to_moves(&self) {
-        if self.machine.read(|state| state.residencies().values().any(Residency::awaits_takeover)) {
+        if self.replica.read(|state| state.residencies().values().any(Residency::awaits_takeover)) {
             sleep(TRANSIT_DELAY).await;
         }
     }

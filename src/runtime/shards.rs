@@ -16,12 +16,12 @@ use super::run_error::{RunError, system};
 use crate::config::{Config, KeySource};
 
 /// The state of a shard is held from the start, until [`serve_api`] has compared it with the others.
-pub(super) fn new_machine(config: &Config) -> Arc<LocalReplica> {
-    let machine = Arc::<LocalReplica>::default();
+pub(super) fn new_replica(config: &Config) -> Arc<LocalReplica> {
+    let replica = Arc::<LocalReplica>::default();
     if config.shards.is_some() {
-        machine.hold();
+        replica.hold();
     }
-    machine
+    replica
 }
 
 /// The link comes first, so that no request creates a tenant without the directory.

@@ -134,18 +134,18 @@ async fn serve(
     let node_config = config.node(NODE)?;
     let vault = Vault::parse(&random_secret(&SystemEntropy)).map_err(failed)?;
     let metrics = Metrics::new(NODE.0);
-    let machine = Arc::<LocalReplica>::default();
+    let replica = Arc::<LocalReplica>::default();
     let (disk, _) = open_disk(config, node_config, None, &vault, &metrics)?;
     let credentials = Credentials { keys: &keys, vault, mail: None, is_temporary: true };
     let telemetry = Telemetry { metrics: &metrics, spans: &Spans::default() };
     let environment =
-        build_environment(config, node_config, credentials, telemetry, disk, machine.clone(), None);
+        build_environment(config, node_config, credentials, telemetry, disk, replica.clone(), None);
 
     let local = Local { cluster: config.cluster.clone(), node: NODE.0, disk: 1 };
     let address = Address { api: node_config.api.to_string(), peer: node_config.peer.to_string() };
     let dependencies = NodeDependencies {
         node: NODE,
-        machine: machine.clone(),
+        replica: replica.clone(),
         raft: Options::new(&config.cluster),
         disk: MemoryDisk::new().into(),
         transport: Arc::new(MemoryNetwork::new().connect(local, "itself")),
@@ -163,10 +163,10 @@ async fn serve(
         escapement_http::serve(listener, node.service.clone(), keys, metrics, ServeOptions::default())?;
 
     let report_changes = async {
-        let mut applied = machine.watch_applied();
+        let mut applied = replica.watch_applied();
         node.format_adopted().await;
         loop {
-            if machine.read(|state| !state.workers().is_empty()) {
+            if replica.read(|state| !state.workers().is_empty()) {
                 let _ = events.send(NodeEvent::Changed);
             }
             // It cannot fail, because the machine has the sender.

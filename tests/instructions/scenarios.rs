@@ -80,7 +80,7 @@ fn codec() {
 fn history() {
     let runtime = Builder::new_current_thread().enable_time().build().expect("a runtime");
     let local = LocalSet::new();
-    let machine = Arc::new(LocalReplica::default());
+    let replica = Arc::new(LocalReplica::default());
     let mut world = World::empty();
     let mut index = 0;
     let prepare = |world: &mut World, command: &Command| {
@@ -89,12 +89,12 @@ fn history() {
     };
     let mut apply = |command: Bytes| {
         index += 1;
-        machine.apply(index, &[command]).expect("this program's own format");
+        replica.apply(index, &[command]).expect("this program's own format");
         index
     };
     let projections = local.block_on(&runtime, async {
         let files = Arc::new(MemoryFiles::default());
-        Projections::start(machine.clone(), Arc::new(MemoryStorage::new()), files).expect("empty")
+        Projections::start(replica.clone(), Arc::new(MemoryStorage::new()), files).expect("empty")
     });
     let adopt = world.adopt();
     apply(prepare(&mut world, &adopt));
@@ -113,5 +113,5 @@ fn history() {
         let settled = apply(report);
         local.block_on(&runtime, projections.synced(settled)).expect("written");
     });
-    assert_eq!(machine.read(|state| state.executions().len()), 0);
+    assert_eq!(replica.read(|state| state.executions().len()), 0);
 }

@@ -17,7 +17,8 @@ const FUNCTION_LINES_MAX: usize = 100;
 const VAGUE_NAMES: &[&str] =
     &["utils", "util", "common", "helpers", "helper", "types", "misc", "shared", "manager"];
 /// The sources of the pure core.
-const CORE: [&str; 4] = ["actors/domain/src", "crates/base/src", "crates/expression/src", "crates/schedule/src"];
+const CORE: [&str; 4] =
+    ["actors/domain/src", "crates/base/src", "crates/expression/src", "crates/schedule/src"];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -126,7 +127,10 @@ fn the_domain_has_no_io_dependencies() {
 #[test]
 fn the_actors_and_the_history_do_not_depend_on_raft_http_or_storage() {
     for package in ["escapement-actors", "escapement-history"] {
-        check_absent(package, &["openraft", "raft-log", "sled", "actix-web", "actix-http", "reqwest", "rand"]);
+        check_absent(
+            package,
+            &["openraft", "raft-log", "sled", "actix-web", "actix-http", "reqwest", "rand"],
+        );
         check_absent(package, &["escapement-raft", "escapement"]);
     }
 }
@@ -353,7 +357,9 @@ fn the_core_has_no_unordered_map_and_no_float() {
         "ring::rand",
     ];
     let mut violations = Vec::new();
-    for (name, text) in sources().into_iter().filter(|(name, _)| CORE.iter().any(|folder| name.starts_with(folder))) {
+    for (name, text) in
+        sources().into_iter().filter(|(name, _)| CORE.iter().any(|folder| name.starts_with(folder)))
+    {
         for (number, line) in text.lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
             // serde requires these methods of a serializer and a deserializer, whether or not any type has a float.

@@ -217,7 +217,7 @@ impl DispatcherActor {
     /// Starts pending attempts if the lease is valid and the local state has caught up with it.
     pub(super) fn start_pending(&mut self, ctx: &mut Context<Self>) {
         let stopped = self.draining.as_ref().is_some_and(|draining| draining.stopped);
-        self.lease.caught_up(self.dependencies.machine.applied());
+        self.lease.caught_up(self.dependencies.replica.applied());
         let may_start = stopped || self.lease.may_start(self.now());
         if self.attempts.pending.is_empty() || self.retiring || !may_start {
             return;
@@ -225,11 +225,8 @@ impl DispatcherActor {
         let node = self.dependencies.node;
         let incarnation = self.incarnation;
         let pending = std::mem::take(&mut self.attempts.pending);
-        let orders: Vec<Granted> = self.dependencies.machine.read(|replica| {
-            pending
-                .into_iter()
-                .filter_map(|execution| granted(replica, execution, node, incarnation))
-                .collect()
+        let orders: Vec<Granted> = self.dependencies.replica.read(|state| {
+            pending.into_iter().filter_map(|execution| granted(state, execution, node, incarnation)).collect()
         });
         for order in orders {
             self.start(order, stopped, ctx);
@@ -323,7 +320,7 @@ impl DispatcherActor {
         if self.reporting || self.outbox.len() == 0 {
             return;
         }
-        let has_queued_work = || self.dependencies.machine.read(|replica| !replica.queue().is_empty());
+        let has_queued_work = || self.dependencies.replica.read(|state| !state.queue().is_empty());
         let now = self.now();
         let ended = self.outbox.len();
         let is_stream = self.cadence.is_stream(now);
@@ -415,15 +412,15 @@ impl DispatcherActor {
         let node = self.dependencies.node;
         let incarnation = self.incarnation;
         let attempts = &mut self.attempts;
-        self.dependencies.machine.read(|replica| {
-            attempts.drop_unless_granted(|execution| token_of(replica, execution, (node, incarnation)));
+        self.dependencies.replica.read(|state| {
+            attempts.drop_unless_granted(|execution| token_of(state, execution, (node, incarnation)));
             for (execution, running) in &mut attempts.running {
-                if replica.attempt(*execution).is_some_and(|attempt| attempt.is_cancelled) {
+                if state.attempt(*execution).is_some_and(|attempt| attempt.is_cancelled) {
                     running.cancelled = true;
                     running.handle.cancel();
                 }
             }
-            attempts.pending.extend(held(replica, node, incarnation));
+            attempts.pending.extend(held(state, node, incarnation));
         });
         self.start_pending(ctx);
     }
@@ -440,7 +437,7 @@ impl Actor for DispatcherActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        let ((), records) = self.dependencies.machine.subscribe(|_, _| ());
+        let ((), records) = self.dependencies.replica.subscribe(|_, _| ());
         ctx.add_stream(stream::unfold(records, |mut records| async move {
             records.recv().await.map(|applied| (applied, records))
         }));
@@ -480,7 +477,7 @@ impl StreamHandler<Applied> for DispatcherActor {
                 | Event::TaskRetry { execution, .. }
                 | Event::TaskRequeued { execution, .. } => {
                     let RecordHeader { tenant, sequence, .. } = record.header;
-                    let token = self.dependencies.machine.read(|replica| replica.token_at(tenant, sequence));
+                    let token = self.dependencies.replica.read(|state| state.token_at(tenant, sequence));
                     self.attempts.drop_granted_before(*execution, token);
                 }
                 _ => {}
@@ -509,7 +506,7 @@ impl Handler<AttemptEnded> for DispatcherActor {
         self.attempts.record_end(execution, token);
         let mut result = running.result(execution, finished, self.dependencies.clock.now());
         if matches!(result.outcome, AttemptOutcome::Failed(_)) {
-            let format = self.dependencies.machine.read(|replica| replica.format());
+            let format = self.dependencies.replica.read(|replica| replica.format());
             result.set_error_line(running.output.error_line(), format);
         }
         self.outbox.push(result);

@@ -90,8 +90,8 @@ impl DispatcherActor {
         }
         let key = (self.dependencies.node, self.incarnation);
         self.retiring
-            || self.dependencies.machine.read(|replica| {
-                replica.workers().get(&key).map_or(self.lease.safe_until().is_none(), |worker| {
+            || self.dependencies.replica.read(|state| {
+                state.workers().get(&key).map_or(self.lease.safe_until().is_none(), |worker| {
                     worker.condition != Condition::Ready && worker.held.is_empty()
                 })
             })

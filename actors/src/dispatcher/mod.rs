@@ -48,7 +48,7 @@ pub struct DispatcherDependencies {
     /// Client for the current leader.
     pub leader: Arc<dyn Leader>,
     /// The replicated state on this node.
-    pub machine: Arc<LocalReplica>,
+    pub replica: Arc<LocalReplica>,
     /// This node's clock.
     pub clock: Arc<dyn Clock>,
     /// Random numbers.

@@ -38,12 +38,12 @@ pub(super) enum Work {
 
 /// Returns the execution's attempt if it is granted to this incarnation.
 pub(super) fn granted(
-    replica: &ClusterState,
+    state: &ClusterState,
     execution: ExecutionId,
     node: NodeId,
     incarnation: Incarnation,
 ) -> Option<Granted> {
-    let attempt = replica.attempt(execution).filter(|it| it.grant.of_node() == Some((node, incarnation)))?;
+    let attempt = state.attempt(execution).filter(|it| it.grant.of_node() == Some((node, incarnation)))?;
     let token = attempt.grant.token;
     let work = work_of(attempt.state, attempt.open, token);
     Some(Granted { tenant: attempt.tenant, execution, token, cancelling: attempt.is_cancelled, work })
@@ -51,34 +51,34 @@ pub(super) fn granted(
 
 /// Returns the fencing token under which an incarnation holds an execution.
 pub(super) fn token_of(
-    replica: &ClusterState,
+    state: &ClusterState,
     execution: ExecutionId,
     worker: (NodeId, Incarnation),
 ) -> Option<u64> {
-    let grant = replica.attempt(execution)?.grant;
+    let grant = state.attempt(execution)?.grant;
     (grant.of_node() == Some(worker)).then_some(grant.token)
 }
 
 /// Returns all executions granted to an incarnation.
-pub(super) fn held(replica: &ClusterState, node: NodeId, incarnation: Incarnation) -> Vec<ExecutionId> {
-    let worker = replica.workers().get(&(node, incarnation));
+pub(super) fn held(state: &ClusterState, node: NodeId, incarnation: Incarnation) -> Vec<ExecutionId> {
+    let worker = state.workers().get(&(node, incarnation));
     worker.map(|worker| worker.held.iter().copied().collect()).unwrap_or_default()
 }
 
-fn work_of(replica: &ClusterState, open: &Execution, token: u64) -> Work {
+fn work_of(state: &ClusterState, open: &Execution, token: u64) -> Work {
     let definition = match open.definition.open_definition() {
         Ok(definition) => definition,
         Err(error) => return Work::Impossible(Failure::new(error.to_string())),
     };
-    let values = replica.values_of(open);
+    let values = state.values_of(open);
     // Even a no-op fails if its values are invalid or missing, or if its call is refused.
     if let Action::Builtin { operation: Operation::Noop, parameters } = &definition.action
-        && replica.step_of(open).map_or(open, |(whole, ..)| whole).caller().is_none()
+        && state.step_of(open).map_or(open, |(whole, ..)| whole).caller().is_none()
         && values.as_ref().is_none_or(|values| values.parameters.is_empty() && parameters.is_none())
     {
         return Work::Nothing;
     }
-    match build_order(replica, open, token, definition, values) {
+    match build_order(state, open, token, definition, values) {
         Ok(order) => Work::Order(Box::new(order)),
         Err(failure) => Work::Impossible(failure),
     }
@@ -88,25 +88,25 @@ fn work_of(replica: &ClusterState, open: &Execution, token: u64) -> Work {
 ///
 /// # Errors
 /// The failure of an attempt whose action cannot be read or prepared.
-pub fn order_of(replica: &ClusterState, open: &Execution, token: u64) -> Result<AttemptOrder, Failure> {
+pub fn order_of(state: &ClusterState, open: &Execution, token: u64) -> Result<AttemptOrder, Failure> {
     let definition = open.definition.open_definition().map_err(|error| Failure::new(error.to_string()))?;
-    build_order(replica, open, token, definition, replica.values_of(open))
+    build_order(state, open, token, definition, state.values_of(open))
 }
 
 fn build_order(
-    replica: &ClusterState,
+    state: &ClusterState,
     open: &Execution,
     token: u64,
     definition: Definition,
     values: Option<AttemptValues>,
 ) -> Result<AttemptOrder, Failure> {
-    let cause = replica.cause_of(open);
+    let cause = state.cause_of(open);
     let without_cause = cause.is_none() && !definition.inputs.is_empty();
     let action = inputs::action_of(definition, cause.as_deref())
         .map_err(|error| Failure { class: FailureClass::Inputs, ..Failure::new(error.to_string()) })?;
-    let task = replica.tasks().get(open.slot).filter(|task| task.id == open.task);
+    let task = state.tasks().get(open.slot).filter(|task| task.id == open.task);
     Ok(AttemptOrder {
-        tenant: replica.tenant_name(open.tenant).map(|name| name.to_string()).unwrap_or_default(),
+        tenant: state.tenant_name(open.tenant).map(|name| name.to_string()).unwrap_or_default(),
         task: open.task,
         owner: task.map(|task| task.owner.to_string()).unwrap_or_default(),
         requested_by: open.requested_by.as_ref().map(ToString::to_string),
@@ -117,7 +117,7 @@ fn build_order(
         action,
         without_cause,
         values: values.map(Arc::new),
-        result_bytes_max: replica.result_bytes_max(open),
+        result_bytes_max: state.result_bytes_max(open),
         timeout: open.rules.timeout,
         correlation_id: open.correlation().to_string(),
         retry_items: open.retry_items.as_ref().and_then(Sealed::text).map(str::to_owned),

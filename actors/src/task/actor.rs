@@ -127,7 +127,7 @@ pub(super) fn is_independent(proposer: &Proposer, Submission { client, intent }:
                 | Request::ReportProgress { .. },
             ..
         } => true,
-        Intent::OfTask { task, request } if is_manual_start(request) => proposer.machine().read(|replica| {
+        Intent::OfTask { task, request } if is_manual_start(request) => proposer.replica().read(|replica| {
             let task = replica.tenant_number(&client.tenant).and_then(|tenant| replica.task(tenant, *task));
             task.is_some_and(|task| task.takes_jobs() && !task.is_metered())
         }),
@@ -178,9 +178,9 @@ fn respond_locally(proposer: &Proposer, client: &Client, intent: &Intent) -> Opt
         }
         _ => return None,
     };
-    let index = proposer.machine().applied();
-    proposer.machine().read(|replica| {
-        let current = replica.task(replica.tenant_number(&client.tenant)?, task)?.version;
+    let index = proposer.replica().applied();
+    proposer.replica().read(|state| {
+        let current = state.task(state.tenant_number(&client.tenant)?, task)?.version;
         // Versions only grow, so an older expected version can never match.
         (current > expected).then(|| refusal(index, Rejection::VersionMismatch { current }))
     })
@@ -257,9 +257,9 @@ async fn planned(
     task: TaskId,
 ) -> Result<Option<TaskSchedule>, SubmitError> {
     let read_schedule = || {
-        proposer.machine().read(|replica| {
-            let task = replica.task(replica.tenant_number(&client.tenant)?, task)?;
-            Some(TaskSchedule::of(task, replica))
+        proposer.replica().read(|state| {
+            let task = state.task(state.tenant_number(&client.tenant)?, task)?;
+            Some(TaskSchedule::of(task, state))
         })
     };
     let mut planned = read_schedule();
@@ -272,8 +272,8 @@ async fn planned(
 }
 
 fn present(proposer: &Proposer, client: &Client, task: TaskId) -> Option<ExistingTask> {
-    proposer.machine().read(|replica| {
-        let task = replica.task(replica.tenant_number(&client.tenant)?, task)?;
+    proposer.replica().read(|state| {
+        let task = state.task(state.tenant_number(&client.tenant)?, task)?;
         Some(ExistingTask { created_at: task.created_at, timing: task.rules.timing })
     })
 }

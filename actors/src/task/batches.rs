@@ -31,14 +31,14 @@ pub(super) async fn execute(
     if let Some(response) = proposer.recall(&client) {
         return Ok(response);
     }
-    if proposer.machine().read(ClusterState::revisions) < changes.seen {
+    if proposer.replica().read(ClusterState::revisions) < changes.seen {
         // This node has not applied what an earlier leader acknowledged.
         proposer.catch_up().await?;
     }
     for _ in 0..ROUNDS_MAX {
         let stamp = proposer.stamp()?;
         let (settling, present) =
-            proposer.machine().read(|replica| inspect(replica, &client, &changes, stamp.at));
+            proposer.replica().read(|state| inspect(state, &client, &changes, stamp.at));
         let request = request(&client, &changes, &present, stamp.at)?;
         // Propose these with one timestamp and without waiting in between. With many tasks, another
         // occurrence would be due by then.
@@ -59,22 +59,22 @@ pub(super) async fn execute(
 /// # Errors
 /// [`SubmitError::Unschedulable`], as from the leader.
 pub fn dry_run(
-    machine: &LocalReplica,
+    replica: &LocalReplica,
     client: &Client,
     changes: &TaskChangeRequests,
 ) -> Result<CommandResponse, SubmitError> {
-    let (index, mut replica) = machine.read(|replica| (machine.applied() + 1, replica.fork()));
-    let logged = replica.log_time();
+    let (index, mut state) = replica.read(|state| (replica.applied() + 1, state.fork()));
+    let logged = state.log_time();
     let stamp = Stamp { at: client.issued_at.max(logged.at), ahead_ms: 0, corrections: logged.corrections };
     for _ in 0..ROUNDS_MAX {
-        let (settling, present) = inspect(&replica, client, changes, stamp.at);
+        let (settling, present) = inspect(&state, client, changes, stamp.at);
         if settling.is_empty() {
             let request = request(client, changes, &present, stamp.at)?;
             let command = Command { stamp, origin: Origin::Client(client.clone()), request };
-            return Ok(replica.apply(index, &command, &mut Vec::new()));
+            return Ok(state.apply(index, &command, &mut Vec::new()));
         }
         for request in settling {
-            replica.apply(index, &Command { stamp, origin: Origin::Scheduler, request }, &mut Vec::new());
+            state.apply(index, &Command { stamp, origin: Origin::Scheduler, request }, &mut Vec::new());
         }
     }
     Err(SubmitError::Busy)
@@ -82,18 +82,18 @@ pub fn dry_run(
 
 /// Returns the requests that settle the tasks' overdue occurrences, and the current state of each task.
 fn inspect(
-    replica: &ClusterState,
+    state: &ClusterState,
     client: &Client,
     changes: &TaskChangeRequests,
     at: Timestamp,
 ) -> (Vec<Request>, Vec<Option<ExistingTask>>) {
-    let tenant = replica.tenant_number(&client.tenant);
-    let find = |task: TaskId| replica.task(tenant?, task);
+    let tenant = state.tenant_number(&client.tenant);
+    let find = |task: TaskId| state.task(tenant?, task);
     let tasks: Vec<Option<&Task>> =
         changes.items.iter().map(|(_, requested)| find(requested.task())).collect();
     let mut settling = Vec::new();
     let mut due = Vec::new();
-    for request in tasks.iter().flatten().filter_map(|task| overdue(task, replica, at)) {
+    for request in tasks.iter().flatten().filter_map(|task| overdue(task, state, at)) {
         match request {
             Request::Fire(items) => due.extend(items),
             moved => settling.push(moved),

@@ -36,7 +36,7 @@ pub(super) async fn execute(
         Intent::Shared(Request::Lease { queue, worker, wait, .. })
             if !needs_proposal(&proposer, &client, &queue, &worker, wait)? =>
         {
-            let index = proposer.machine().applied();
+            let index = proposer.replica().applied();
             Ok(CommandResponse { index, outcome: Ok(Accepted::Leased(Vec::new())) })
         }
         Intent::Shared(
@@ -92,27 +92,27 @@ fn needs_proposal(
     worker: &str,
     wait: Span,
 ) -> Result<bool, SubmitError> {
-    let machine = proposer.machine();
-    let tenant = machine.read(|replica| replica.tenant_number(&client.tenant));
+    let replica = proposer.replica();
+    let tenant = replica.read(|state| state.tenant_number(&client.tenant));
     let Some(tenant) = tenant else { return Ok(false) };
     if proposer.recall(client).is_some() {
         return Ok(true);
     }
-    if machine.read(|replica| {
-        replica.queue().waiting_in(tenant, queue) > 0 || replica.awaits_request(tenant, queue, worker)
+    if replica.read(|state| {
+        state.queue().waiting_in(tenant, queue) > 0 || state.awaits_request(tenant, queue, worker)
     }) {
-        if machine.read(|replica| replica.unavailable_workers(tenant, queue) == 0) {
+        if replica.read(|state| state.unavailable_workers(tenant, queue) == 0) {
             return Ok(true);
         }
         // The entry of an empty lease would wake the same worker again.
         let now = proposer.stamp()?.at;
-        return Ok(!machine.read(|replica| replica.withholds_from(tenant, queue, worker, now)));
+        return Ok(!replica.read(|state| state.withholds_from(tenant, queue, worker, now)));
     }
-    if !machine.read(|replica| replica.queue().is_blocked(tenant, queue)) {
+    if !replica.read(|state| state.queue().is_blocked(tenant, queue)) {
         return Ok(false);
     }
     let until = proposer.stamp()?.at.plus(wait);
-    Ok(machine.read(|replica| replica.queue().wants_attendance(tenant, queue, until)))
+    Ok(replica.read(|state| state.queue().wants_attendance(tenant, queue, until)))
 }
 
 async fn create(
@@ -170,10 +170,10 @@ async fn commit(
 
 /// Resolves when every task of a committed bulk is created.
 async fn ended(proposer: &Proposer, bulk: CommandId) {
-    let mut applied = proposer.machine().watch_applied();
+    let mut applied = proposer.replica().watch_applied();
     loop {
         applied.mark_unchanged();
-        if !proposer.machine().read(|replica| replica.has_bulk(bulk)) {
+        if !proposer.replica().read(|state| state.has_bulk(bulk)) {
             return;
         }
         if applied.changed().await.is_err() {

@@ -27,17 +27,17 @@ pub(crate) struct Known {
 
 /// `None` if a calendar is missing. The state rejects that.
 pub(crate) fn known(
-    replica: &ClusterState,
+    state: &ClusterState,
     origin: &Origin,
     task: TaskId,
     rules: &SchedulingRules,
     at: Timestamp,
 ) -> Option<Known> {
     let Origin::Client(client) = origin else { return None };
-    let tenant = replica.tenant_number(&client.tenant)?;
+    let tenant = state.tenant_number(&client.tenant)?;
     let calendars =
-        rules.calendars.iter().map(|name| Some(replica.calendars().get(tenant, name)?.calendar.clone()));
-    let task = replica.task(tenant, task);
+        rules.calendars.iter().map(|name| Some(state.calendars().get(tenant, name)?.calendar.clone()));
+    let task = state.task(tenant, task);
 
     // A new time for a one-time task is a request to run it then.
     let is_moved =

@@ -55,7 +55,7 @@ pub struct TaskRouterDependencies {
     /// The log of this node.
     pub log: Arc<dyn Log>,
     /// The replicated state.
-    pub machine: Arc<LocalReplica>,
+    pub replica: Arc<LocalReplica>,
     /// This node's clock.
     pub clock: Arc<dyn Clock>,
     /// Whether this node may stamp.

@@ -28,8 +28,8 @@ impl TaskSchedule {
     ///
     /// # Errors
     /// [`SubmitError::Unschedulable`] when this node cannot read or plan its definition.
-    pub(super) fn of(task: &Task, replica: &ClusterState) -> Result<Self, SubmitError> {
-        let timetable = Timetable::of(task, replica.calendars().named_by(task))
+    pub(super) fn of(task: &Task, state: &ClusterState) -> Result<Self, SubmitError> {
+        let timetable = Timetable::of(task, state.calendars().named_by(task))
             .map_err(|error| unschedulable("", error.to_string()))?;
         let calendars = task.rules.calendars.clone();
         Ok(Self { timetable, calendars, changed: task.activity.overrides.keys().copied().collect() })

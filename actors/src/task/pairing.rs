@@ -39,7 +39,7 @@ fn empty_queue_of(proposer: &Proposer, Submission { client, intent }: &Submissio
         return None;
     }
 
-    proposer.machine().read(|replica| {
+    proposer.replica().read(|replica| {
         let task = replica.task(replica.tenant_number(&client.tenant)?, *task)?;
         let Requirement::Queue(queue) = &task.rules.requirement else { return None };
         (replica.queue().waiting_in(task.tenant, queue) == 0).then(|| (client.tenant.clone(), queue.clone()))

@@ -30,19 +30,19 @@ use crate::worker::clocks::ClockWatch;
 #[derive(Clone)]
 pub(super) struct Proposer {
     log: Arc<dyn Log>,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     clocks: Arc<ClockWatch>,
     disk_space: Arc<DiskSpaceWatch>,
 }
 
 impl Proposer {
     pub(super) fn new(dependencies: &TaskRouterDependencies) -> Self {
-        let TaskRouterDependencies { log, machine, clocks, disk_space, .. } = dependencies.clone();
-        Self { log, machine, clocks, disk_space }
+        let TaskRouterDependencies { log, replica, clocks, disk_space, .. } = dependencies.clone();
+        Self { log, replica, clocks, disk_space }
     }
 
-    pub(super) fn machine(&self) -> &LocalReplica {
-        &self.machine
+    pub(super) fn replica(&self) -> &LocalReplica {
+        &self.replica
     }
 
     /// Returns an error unless this node is the leader.
@@ -53,7 +53,7 @@ impl Proposer {
 
     /// Returns the timestamp for a command, never earlier than the logged time.
     pub(super) fn stamp(&self) -> Result<Stamp, SubmitError> {
-        self.clocks.stamp(self.machine.read(ClusterState::log_time))
+        self.clocks.stamp(self.replica.read(ClusterState::log_time))
     }
 
     /// Waits until everything that was acknowledged is in the state.
@@ -93,9 +93,8 @@ impl Proposer {
         }
         let limit =
             if matches!(request, Request::Shard(..)) { shard::COMMAND_BYTES_MAX } else { COMMAND_BYTES_MAX };
-        let mut request = self.machine.with_schedules(&origin, request);
-        let find =
-            |task, rules: &_| self.machine.read(|replica| known(replica, &origin, task, rules, stamp.at));
+        let mut request = self.replica.with_schedules(&origin, request);
+        let find = |task, rules: &_| self.replica.read(|state| known(state, &origin, task, rules, stamp.at));
         first_instants::plan(&mut request, stamp.at, &find);
         let command = Command { stamp, origin, request }.encode();
         if command.len() > limit {
@@ -107,10 +106,9 @@ impl Proposer {
 
     /// Returns the stored response to a client's command, if any.
     pub(super) fn recall(&self, client: &Client) -> Option<CommandResponse> {
-        let index = self.machine.applied();
-        let recalled = self
-            .machine
-            .read(|replica| replica.window().recall(client, replica.tenant_number(&client.tenant)));
+        let index = self.replica.applied();
+        let recalled =
+            self.replica.read(|state| state.window().recall(client, state.tenant_number(&client.tenant)));
         recalled.map(|recalled| match recalled {
             Recalled::First(response) => response,
             Recalled::Refused(rejection) => refusal(index, rejection),
@@ -120,14 +118,14 @@ impl Proposer {
     /// Plans a tenant's enforced calendars whose states have ended, so that a request need not wait for the wheel.
     pub(super) async fn plan_calendars(&self, tenant: &str) -> Result<(), SubmitError> {
         let now = self.stamp()?.at;
-        let ended: Vec<_> = self.machine.read(|replica| {
-            let own = replica.tenant_number(tenant);
-            let ended = replica
+        let ended: Vec<_> = self.replica.read(|cluster_state| {
+            let own = cluster_state.tenant_number(tenant);
+            let ended = cluster_state
                 .enforced_calendars()
                 .filter(|(tenant, _, state)| Some(*tenant) == own && state.until <= now);
             ended
                 .filter_map(|(tenant, name, _)| {
-                    Some((tenant, name.clone(), replica.calendars().get(tenant, name)?.clone()))
+                    Some((tenant, name.clone(), cluster_state.calendars().get(tenant, name)?.clone()))
                 })
                 .collect()
         });
@@ -143,9 +141,9 @@ impl Proposer {
     /// Proposes a task's overdue occurrences. Returns whether there were any.
     pub(super) async fn settle(&self, tenant: &str, task: TaskId) -> Result<bool, SubmitError> {
         let stamp = self.stamp()?;
-        let overdue = self.machine.read(|replica| {
-            let task = replica.task(replica.tenant_number(tenant)?, task)?;
-            overdue(task, replica, stamp.at)
+        let overdue = self.replica.read(|state| {
+            let task = state.task(state.tenant_number(tenant)?, task)?;
+            overdue(task, state, stamp.at)
         });
         let Some(request) = overdue else { return Ok(false) };
         self.propose_at(stamp, Origin::Scheduler, request).await?;
@@ -227,14 +225,14 @@ fn adds_work(request: &Request) -> bool {
 }
 
 /// Returns the next request that must settle occurrences before a task changes.
-pub(crate) fn overdue(task: &Task, replica: &ClusterState, at: Timestamp) -> Option<Request> {
-    overdue_occurrences(task, replica, at).or_else(|| overdue_moved(task, at))
+pub(crate) fn overdue(task: &Task, state: &ClusterState, at: Timestamp) -> Option<Request> {
+    overdue_occurrences(task, state, at).or_else(|| overdue_moved(task, at))
 }
 
 /// Returns a task's overdue occurrences, ignoring jitter.
-fn overdue_occurrences(task: &Task, replica: &ClusterState, at: Timestamp) -> Option<Request> {
-    let revision = replica.revision(task);
-    let due = match Timetable::of(task, replica.calendars().named_by(task)) {
+fn overdue_occurrences(task: &Task, state: &ClusterState, at: Timestamp) -> Option<Request> {
+    let revision = state.revision(task);
+    let due = match Timetable::of(task, state.calendars().named_by(task)) {
         Ok(timetable) if let Some(correction) = timetable.correction(task, revision) => {
             return Some(Request::Replan(vec![correction]));
         }

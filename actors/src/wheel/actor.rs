@@ -159,8 +159,8 @@ impl WheelActor {
             term,
             timers: filled.timers,
             timetables: Timetables::default(),
-            upkeep: self.dependencies.machine.read(|replica| {
-                Upkeep::new(replica, filled.pauses, filled.expiries, self.dependencies.clock.monotonic())
+            upkeep: self.dependencies.replica.read(|state| {
+                Upkeep::new(state, filled.pauses, filled.expiries, self.dependencies.clock.monotonic())
                     .with_window_divisor(self.dependencies.clock.window_divisor())
             }),
             taken: VecDeque::new(),
@@ -250,7 +250,7 @@ impl WheelActor {
     fn next_timer(&self) -> Option<Timestamp> {
         let is_blocked =
             self.running_wheel.as_ref()?.timers_in_flight || self.dependencies.disk_space.is_exhausted();
-        if is_blocked { None } else { self.dependencies.machine.read(ClusterState::next_timer) }
+        if is_blocked { None } else { self.dependencies.replica.read(ClusterState::next_timer) }
     }
 
     fn propose_timers(&mut self, ctx: &mut Context<Self>) {
@@ -277,10 +277,8 @@ impl WheelActor {
                 return;
             }
             let timers = &mut running_wheel.timers;
-            let waits = self
-                .dependencies
-                .machine
-                .read(|replica| timers.take_waits(now, WAITS_PER_COMMAND_MAX, replica));
+            let waits =
+                self.dependencies.replica.read(|state| timers.take_waits(now, WAITS_PER_COMMAND_MAX, state));
             if waits.is_empty() {
                 return;
             }
@@ -299,7 +297,7 @@ impl WheelActor {
             return;
         }
         let upkeep = &mut running_wheel.upkeep;
-        let wanted = self.dependencies.machine.read(|replica| upkeep.wanted(replica, now, monotonic));
+        let wanted = self.dependencies.replica.read(|state| upkeep.wanted(state, now, monotonic));
         let Some(request) = wanted else { return };
         running_wheel.upkeep_in_flight = true;
         self.propose(request, ctx, |actor, response, _| {
@@ -318,8 +316,8 @@ impl WheelActor {
         on_response: impl FnOnce(&mut Self, Result<CommandResponse, SubmitError>, &mut Context<Self>) + 'static,
     ) {
         let epoch = self.epoch;
-        let logged = self.dependencies.machine.read(ClusterState::log_time);
-        let request = self.dependencies.machine.with_schedules(&Origin::Scheduler, request);
+        let logged = self.dependencies.replica.read(ClusterState::log_time);
+        let request = self.dependencies.replica.with_schedules(&Origin::Scheduler, request);
         let proposed = match self.dependencies.clocks.stamp(logged) {
             Ok(stamp) => {
                 self.dependencies.log.propose(Command { stamp, origin: Origin::Scheduler, request }.encode())
@@ -373,18 +371,18 @@ impl WheelActor {
             Ok(CommandResponse { outcome: Ok(Accepted::Settled { fired, passed_over, .. }), .. })
                 if *fired > 0 || *passed_over > 0
         );
-        self.dependencies.machine.read(|replica| {
+        self.dependencies.replica.read(|state| {
             for (slot, instant) in tasks {
                 let unchanged =
-                    replica.tasks().get(*slot).filter(|task| response.is_ok() && still_due(task, *instant));
+                    state.tasks().get(*slot).filter(|task| response.is_ok() && still_due(task, *instant));
                 let delay = unchanged.map(|task| {
-                    if has_settled || replica.meters_starts_of(task) {
+                    if has_settled || state.meters_starts_of(task) {
                         METERED_RETRY_DELAY
                     } else {
                         STUCK_RETRY_DELAY
                     }
                 });
-                timers.release(*slot, replica, delay.map_or(Timestamp::MIN, |delay| now.plus(delay)));
+                timers.release(*slot, state, delay.map_or(Timestamp::MIN, |delay| now.plus(delay)));
             }
         });
         let Ok(CommandResponse { outcome: Ok(Accepted::Settled { fired, .. }), .. }) = response else {
@@ -400,7 +398,7 @@ impl WheelActor {
         running_wheel.waits_in_flight -= 1;
         let earliest = if response.is_ok() { now.plus(STUCK_RETRY_DELAY) } else { Timestamp::MIN };
         let timers = &mut running_wheel.timers;
-        self.dependencies.machine.read(|replica| timers.release_waits(waits, replica, earliest));
+        self.dependencies.replica.read(|state| timers.release_waits(waits, state, earliest));
         self.update_backoff(response.err());
     }
 
@@ -437,7 +435,7 @@ impl WheelActor {
             true if full => Timestamp::MAX,
             _ => deadline,
         };
-        let upkeep = self.dependencies.machine.read(|replica| running_wheel.upkeep.next(replica));
+        let upkeep = self.dependencies.replica.read(|state| running_wheel.upkeep.next(state));
         let upkeep = upkeep.filter(|_| !running_wheel.upkeep_in_flight);
         let deadline = upkeep.into_iter().chain(next_timer).fold(deadline, Timestamp::min);
         let mut wait = deadline.since(now).0.clamp(1, SLEEP_MAX.0);
@@ -513,7 +511,7 @@ impl StreamHandler<Applied> for WheelActor {
             return;
         }
         let RunningWheel { upkeep, timers, .. } = running_wheel;
-        self.dependencies.machine.read(|replica| upkeep.follow(timers, &applied.records, replica));
+        self.dependencies.replica.read(|state| upkeep.follow(timers, &applied.records, state));
         self.turn(ctx);
     }
 

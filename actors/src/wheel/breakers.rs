@@ -19,8 +19,8 @@ pub(super) struct Breakers(BTreeSet<(Timestamp, TenantId, Arc<str>)>);
 
 impl Breakers {
     /// Collects the currently open breakers.
-    pub(super) fn of(replica: &ClusterState) -> Self {
-        let open = replica.queue().breakers().filter_map(|(tenant, target, known)| match known.state {
+    pub(super) fn of(state: &ClusterState) -> Self {
+        let open = state.queue().breakers().filter_map(|(tenant, target, known)| match known.state {
             BreakerState::Open { until: Some(until) } => Some((until, tenant, target.clone())),
             _ => None,
         });
@@ -39,14 +39,14 @@ impl Breakers {
     /// Returns the breakers whose deadline has passed.
     pub(super) fn due(
         &mut self,
-        replica: &ClusterState,
+        cluster_state: &ClusterState,
         now: Timestamp,
     ) -> Vec<(TenantId, Arc<str>, Timestamp)> {
         let mut due = Vec::new();
         let past: Vec<_> = self.0.iter().take_while(|(until, ..)| *until <= now).cloned().collect();
         for entry in past {
             let (until, tenant, target) = &entry;
-            let state = replica.queue().breaker(*tenant, target).map(|known| known.state);
+            let state = cluster_state.queue().breaker(*tenant, target).map(|known| known.state);
             if state != Some(BreakerState::Open { until: Some(*until) }) {
                 self.0.remove(&entry);
             } else if due.len() < BREAKERS_PER_COMMAND_MAX {

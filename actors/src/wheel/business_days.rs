@@ -30,9 +30,9 @@ pub(super) struct BusinessDayChecks {
 }
 
 impl BusinessDayChecks {
-    pub(super) fn of(replica: &ClusterState) -> Self {
+    pub(super) fn of(state: &ClusterState) -> Self {
         Self {
-            next: (!replica.calendars().is_empty()).then_some(Timestamp::MIN),
+            next: (!state.calendars().is_empty()).then_some(Timestamp::MIN),
             slot: 0,
             is_repeated: false,
             found: BTreeMap::new(),
@@ -55,19 +55,19 @@ impl BusinessDayChecks {
     }
 
     /// Takes the next step of a search, if one is due, and returns the tasks to check.
-    pub(super) fn step<'r>(&mut self, replica: &'r ClusterState, now: Timestamp) -> Vec<&'r Task> {
+    pub(super) fn step<'r>(&mut self, state: &'r ClusterState, now: Timestamp) -> Vec<&'r Task> {
         if self.next.is_none_or(|next| next > now) {
             return Vec::new();
         }
 
-        let slots = self.slot..replica.tasks().slots().min(self.slot.saturating_add(SLOTS_PER_STEP_MAX));
+        let slots = self.slot..state.tasks().slots().min(self.slot.saturating_add(SLOTS_PER_STEP_MAX));
         self.slot = slots.end;
-        if self.slot >= replica.tasks().slots() {
+        if self.slot >= state.tasks().slots() {
             self.slot = 0;
             self.next = std::mem::take(&mut self.is_repeated).then(|| now.plus(REPEAT_DELAY));
         }
         slots
-            .filter_map(|slot| replica.tasks().get(slot))
+            .filter_map(|slot| state.tasks().get(slot))
             .filter(|task| task.may_have_business_days())
             .collect()
     }

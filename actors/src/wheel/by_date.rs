@@ -33,31 +33,31 @@ impl DateChecks {
         self.at_risk = Some(Timestamp::MIN);
     }
 
-    pub(super) fn due(&mut self, replica: &ClusterState, now: Timestamp) -> Option<Request> {
-        if replica.has_date_questions() {
-            return Some(DateRequest::Plan(replica.date_plans()).into());
+    pub(super) fn due(&mut self, state: &ClusterState, now: Timestamp) -> Option<Request> {
+        if state.has_date_questions() {
+            return Some(DateRequest::Plan(state.date_plans()).into());
         }
         // The clock may have been set back.
         self.earliest = self.earliest.min(now.plus(SEARCH_DELAY));
-        self.next_step(replica).filter(|at| *at <= now)?;
+        self.next_step(state).filter(|at| *at <= now)?;
 
         if self.after.is_none() {
             self.at_risk = None;
         }
-        let search = replica.deadlines_at_risk(self.after, now);
+        let search = state.deadlines_at_risk(self.after, now);
         self.at_risk = self.at_risk.into_iter().chain(search.next).min();
         self.after = search.after;
         self.earliest = now.plus(if self.after.is_some() { STEP_DELAY } else { SEARCH_DELAY });
         (!search.risks.is_empty()).then(|| DateRequest::Warn(search.risks).into())
     }
 
-    fn next_step(&self, replica: &ClusterState) -> Option<Timestamp> {
-        let is_needed = replica.deadlines().has_rules();
+    fn next_step(&self, state: &ClusterState) -> Option<Timestamp> {
+        let is_needed = state.deadlines().has_rules();
         let at = if self.after.is_some() { self.earliest } else { self.at_risk?.max(self.earliest) };
         is_needed.then_some(at)
     }
 
-    pub(super) fn next(&self, replica: &ClusterState) -> Option<Timestamp> {
-        if replica.has_date_questions() { Some(Timestamp::MIN) } else { self.next_step(replica) }
+    pub(super) fn next(&self, state: &ClusterState) -> Option<Timestamp> {
+        if state.has_date_questions() { Some(Timestamp::MIN) } else { self.next_step(state) }
     }
 }

@@ -37,8 +37,8 @@ fn check_time(state: CalendarState, now: Timestamp) -> Timestamp {
 
 impl CalendarChecks {
     /// Checks every calendar at once.
-    pub(super) fn of(replica: &ClusterState) -> Self {
-        let keys = replica.enforced_calendars().map(|(tenant, name, _)| (tenant, name.clone()));
+    pub(super) fn of(state: &ClusterState) -> Self {
+        let keys = state.enforced_calendars().map(|(tenant, name, _)| (tenant, name.clone()));
         let times: BTreeMap<_, _> = keys.map(|key| (key, Timestamp::MIN)).collect_tree();
         Self { next: times.values().min().copied(), times }
     }
@@ -63,19 +63,19 @@ impl CalendarChecks {
     }
 
     /// Checks one calendar, so that many cannot delay the fires.
-    pub(super) fn due(&mut self, replica: &ClusterState, now: Timestamp) -> Option<Request> {
+    pub(super) fn due(&mut self, cluster_state: &ClusterState, now: Timestamp) -> Option<Request> {
         // The state machine compares with logged time, which may be ahead of this clock.
-        let now = now.max(replica.logged());
+        let now = now.max(cluster_state.logged());
         let next = self.next.filter(|next| *next <= now)?;
         let (tenant, name) = self.times.iter().find(|(_, time)| **time == next)?.0.clone();
 
         let Some((known, stored)) =
-            replica.calendar_state(tenant, &name).zip(replica.calendars().get(tenant, &name))
+            cluster_state.calendar_state(tenant, &name).zip(cluster_state.calendars().get(tenant, &name))
         else {
             self.set((tenant, name), None);
             return None;
         };
-        if replica.tenant_name(tenant).is_none_or(|it| replica.check_resident(it).is_err()) {
+        if cluster_state.tenant_name(tenant).is_none_or(|it| cluster_state.check_resident(it).is_err()) {
             self.set((tenant, name), Some(now.plus(RETRY_DELAY)));
             return None;
         }

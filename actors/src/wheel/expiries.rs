@@ -34,13 +34,13 @@ impl Expiries {
     }
 
     /// Returns the slots of tasks that have expired.
-    pub(super) fn due(&mut self, replica: &ClusterState, now: Timestamp) -> Vec<u32> {
+    pub(super) fn due(&mut self, state: &ClusterState, now: Timestamp) -> Vec<u32> {
         let past = self.0.iter().take_while(|(at, _)| *at <= now).take(CHANGES_PER_COMMAND_MAX);
         let mut due = Vec::new();
         for (at, slot) in Vec::from_iter(past.copied()) {
-            let task = replica.tasks().get(slot).filter(|task| delay_of(task).is_some());
+            let task = state.tasks().get(slot).filter(|task| delay_of(task).is_some());
             let recheck = |task: &Task| now.plus(now.since(task.settled).clamp(Span(1), RECHECK_MAX));
-            let next = task.map(|task| replica.expiry_of(task).unwrap_or_else(|| recheck(task)));
+            let next = task.map(|task| state.expiry_of(task).unwrap_or_else(|| recheck(task)));
             if next.is_some_and(|next| next <= now) {
                 due.push(slot);
             } else {

@@ -50,7 +50,7 @@ pub(super) async fn fill(
         let present = *leadership.borrow();
         present.leading && present.term == term
     };
-    while dependencies.machine.is_held() && leads() {
+    while dependencies.replica.is_held() && leads() {
         advance_notifications(&dependencies).await;
         tokio::time::sleep(RETRY_DELAY).await;
     }
@@ -64,10 +64,10 @@ pub(super) async fn fill(
     let own = leadership.borrow().leader;
     await_crashed_workers(&dependencies, own, started_at).await;
 
-    let ((tasks, waiting), records) = dependencies.machine.subscribe(|replica, _| {
-        let open = replica.executions().values();
+    let ((tasks, waiting), records) = dependencies.replica.subscribe(|state, _| {
+        let open = state.executions().values();
         let waiting: Vec<_> = open.filter(|open| open.waits().next().is_some()).cloned().collect();
-        (replica.tasks().clone(), waiting)
+        (state.tasks().clone(), waiting)
     });
     let now = dependencies.clock.now();
     let mut timers = Timers::new(now);
@@ -97,10 +97,10 @@ pub(super) async fn fill(
 /// A missed occurrence that went to one of them would count as begun, and a program would end as lost without having run. The
 /// sign of such a crash is that nobody has removed the worker of this node's previous process.
 async fn await_crashed_workers(dependencies: &WheelDependencies, own: Option<NodeId>, started_at: Timestamp) {
-    let WheelDependencies { machine, clock, .. } = dependencies;
+    let WheelDependencies { replica, clock, .. } = dependencies;
     let ready = || {
-        machine.read(|replica| {
-            let ready = replica.workers().iter().filter(|(_, worker)| worker.condition == Condition::Ready);
+        replica.read(|state| {
+            let ready = state.workers().iter().filter(|(_, worker)| worker.condition == Condition::Ready);
             Vec::from_iter(ready.map(|(key, _)| *key).filter(|(_, it)| it.began_at() < started_at))
         })
     };
@@ -110,7 +110,7 @@ async fn await_crashed_workers(dependencies: &WheelDependencies, own: Option<Nod
 
     // A worker that is still ready after a whole lease has renewed it.
     let until =
-        clock.monotonic() + Duration::from(machine.read(ClusterState::node_lease)) + LEASE_SWEEP_MARGIN;
+        clock.monotonic() + Duration::from(replica.read(ClusterState::node_lease)) + LEASE_SWEEP_MARGIN;
     while !ready().is_empty() && clock.monotonic() < until {
         tokio::time::sleep(RETRY_DELAY).await;
     }
@@ -118,10 +118,10 @@ async fn await_crashed_workers(dependencies: &WheelDependencies, own: Option<Nod
 
 /// A cluster that is held fires nothing, but must send the notification that says so.
 async fn advance_notifications(dependencies: &WheelDependencies) {
-    let (machine, now) = (&dependencies.machine, dependencies.clock.now());
-    let notifications = machine.read(|replica| IncidentTimers::of(replica).due(replica, now));
+    let (replica, now) = (&dependencies.replica, dependencies.clock.now());
+    let notifications = replica.read(|state| IncidentTimers::of(state).due(state, now));
     if !notifications.is_empty()
-        && let Ok(stamp) = dependencies.clocks.stamp(machine.read(ClusterState::log_time))
+        && let Ok(stamp) = dependencies.clocks.stamp(replica.read(ClusterState::log_time))
     {
         let request = Request::Notification(NotificationRequest::Due { notifications, since: Since });
         // The notifications stay due if this fails.

@@ -31,9 +31,9 @@ pub(super) struct IncidentTimers {
 }
 
 impl IncidentTimers {
-    pub(super) fn of(replica: &ClusterState) -> Self {
+    pub(super) fn of(state: &ClusterState) -> Self {
         let changed =
-            replica.notifications().all().map(|(tenant, name, _)| (tenant, name.clone())).collect_tree();
+            state.notifications().all().map(|(tenant, name, _)| (tenant, name.clone())).collect_tree();
         Self { changed, ..Self::default() }
     }
 
@@ -51,7 +51,7 @@ impl IncidentTimers {
     }
 
     /// Returns the notifications that have due work and are not in quiet hours.
-    pub(super) fn due(&mut self, replica: &ClusterState, now: Timestamp) -> Vec<Key> {
+    pub(super) fn due(&mut self, state: &ClusterState, now: Timestamp) -> Vec<Key> {
         let past =
             self.by_time.iter().take_while(|(at, _)| *at <= now).take(NOTIFICATIONS_DUE_PER_COMMAND_MAX);
         self.changed.extend(past.map(|(_, key)| key.clone()));
@@ -59,9 +59,9 @@ impl IncidentTimers {
         for key in std::mem::take(&mut self.changed) {
             let (tenant, name) = &key;
             let mut deadline =
-                replica.notifications().tracker(*tenant, name).and_then(|one| one.next_deadline());
+                state.notifications().tracker(*tenant, name).and_then(|one| one.next_deadline());
             if deadline.is_some_and(|at| at <= now) {
-                if replica.is_quiet(*tenant, name, now) {
+                if state.is_quiet(*tenant, name, now) {
                     deadline = Some(now.floor(CALENDAR_STEP).plus(CALENDAR_STEP));
                 } else if due.len() < NOTIFICATIONS_DUE_PER_COMMAND_MAX {
                     due.push(key.clone());

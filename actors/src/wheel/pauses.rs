@@ -14,8 +14,8 @@ use escapement_domain::tasks::state::{Phase, Task};
 pub(super) struct Pauses(BTreeSet<(Timestamp, u32)>);
 
 /// Returns the end of a task's pause, if it is timed. A finished task may still hold work.
-fn end_of(task: &Task, replica: &ClusterState) -> Option<Timestamp> {
-    task.activity.pause.until.filter(|_| task.phase() == Phase::Paused || replica.is_held(task))
+fn end_of(task: &Task, state: &ClusterState) -> Option<Timestamp> {
+    task.activity.pause.until.filter(|_| task.phase() == Phase::Paused || state.is_held(task))
 }
 
 impl Pauses {
@@ -25,11 +25,11 @@ impl Pauses {
     }
 
     /// Returns the pauses that have expired.
-    pub(super) fn due(&mut self, replica: &ClusterState, now: Timestamp) -> Vec<(u32, Timestamp)> {
+    pub(super) fn due(&mut self, state: &ClusterState, now: Timestamp) -> Vec<(u32, Timestamp)> {
         let mut due = Vec::new();
         let past: Vec<_> = self.0.iter().take_while(|(until, _)| *until <= now).copied().collect();
         for (until, slot) in past {
-            if replica.tasks().get(slot).and_then(|task| end_of(task, replica)) != Some(until) {
+            if state.tasks().get(slot).and_then(|task| end_of(task, state)) != Some(until) {
                 self.0.remove(&(until, slot));
             } else if due.len() < PAUSES_PER_COMMAND_MAX {
                 due.push((slot, until));

@@ -66,12 +66,12 @@ impl Batch {
     pub(super) fn plan(
         &mut self,
         slot: u32,
-        replica: &ClusterState,
+        state: &ClusterState,
         timetables: &mut Timetables,
         now: Timestamp,
         effort: Effort,
     ) -> PlanOutcome {
-        let Some(task) = replica.tasks().get(slot) else { return PlanOutcome::NotDue };
+        let Some(task) = state.tasks().get(slot) else { return PlanOutcome::NotDue };
         if let Some((_, at)) = task.next_moved().filter(|(to, _)| *to <= now && task.phase() == Phase::Active)
         {
             self.moved.push((slot, at));
@@ -89,9 +89,9 @@ impl Batch {
 
         let limit = self.remaining_capacity().min(OCCURRENCES_PER_TASK_MAX);
         let planned = guarded(task, || {
-            let timetable = timetables.of(task, replica)?;
+            let timetable = timetables.of(task, state)?;
             let is_wanted = effort == Effort::All || timetable.is_quick();
-            Ok(is_wanted.then(|| due_items(task, replica.revision(task), &timetable, now, limit)))
+            Ok(is_wanted.then(|| due_items(task, state.revision(task), &timetable, now, limit)))
         });
         match planned {
             Some(Some(items)) => self.add(slot, &items),

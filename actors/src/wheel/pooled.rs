@@ -97,13 +97,13 @@ impl PooledPlanning {
     }
 
     /// Takes the next tasks of a tenant without a piece, the due ones first.
-    pub(super) fn next_piece(&mut self, replica: &ClusterState, timetables: &Timetables) -> Option<Piece> {
+    pub(super) fn next_piece(&mut self, state: &ClusterState, timetables: &Timetables) -> Option<Piece> {
         let tenant = self.ready.pop_first()?;
         let waiting = self.tenants.entry(tenant).or_default();
         waiting.has_piece = true;
         let mut piece = Piece {
             tenant,
-            tenant_name: replica.tenant_name(tenant).cloned().unwrap_or_default(),
+            tenant_name: state.tenant_name(tenant).cloned().unwrap_or_default(),
             waiting: VecDeque::new(),
             compiled: Vec::new(),
             fires: Vec::new(),
@@ -117,10 +117,10 @@ impl PooledPlanning {
                 waiting.listed.remove(&slot);
             }
             // It may have been deleted, and its slot reused.
-            match replica.tasks().get(slot).filter(|task| task.tenant == tenant) {
+            match state.tasks().get(slot).filter(|task| task.tenant == tenant) {
                 Some(task) => {
-                    let revision = replica.revision(task);
-                    let calendars = replica.calendars().named_by(task);
+                    let revision = state.revision(task);
+                    let calendars = state.calendars().named_by(task);
                     let cached = timetables.get(slot, revision).cloned();
                     piece.waiting.push_back(TaskCopy {
                         task: task.clone(),

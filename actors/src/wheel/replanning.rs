@@ -46,15 +46,14 @@ pub(super) async fn keep_planned(
 }
 
 async fn replan(dependencies: &WheelDependencies, version: &Arc<str>, leads: &impl Fn() -> bool) {
-    let adopted = dependencies.machine.read(|replica| replica.zone_data().clone());
+    let adopted = dependencies.replica.read(|state| state.zone_data().clone());
     if adopted == *version {
         return;
     }
     let is_newer = **version > *adopted;
     let mut from = 0;
     let mut changed = 0;
-    while is_newer && let Some((items, next)) = dependencies.machine.read(|replica| scan_batch(replica, from))
-    {
+    while is_newer && let Some((items, next)) = dependencies.replica.read(|state| scan_batch(state, from)) {
         changed += items.len();
         if !items.is_empty() && !propose_with_retry(dependencies, &Request::Replan(items), leads).await {
             return;
@@ -73,19 +72,19 @@ async fn replan(dependencies: &WheelDependencies, version: &Arc<str>, leads: &im
 }
 
 /// Returns the changes for a batch of tasks and the next slot, or `None` after the last one.
-fn scan_batch(replica: &ClusterState, from: u32) -> Option<(Vec<Replanned>, u32)> {
+fn scan_batch(state: &ClusterState, from: u32) -> Option<(Vec<Replanned>, u32)> {
     const _: () = assert!(SCAN_BATCH as usize <= REPLANS_PER_COMMAND_MAX, "one batch fits into a command");
-    if from >= replica.tasks().slots() {
+    if from >= state.tasks().slots() {
         return None;
     }
     let next = from.saturating_add(SCAN_BATCH);
-    let tasks = (from..next).filter_map(|slot| replica.tasks().get(slot));
-    Some((tasks.filter_map(|task| replan_task(task, replica)).collect(), next))
+    let tasks = (from..next).filter_map(|slot| state.tasks().get(slot));
+    Some((tasks.filter_map(|task| replan_task(task, state)).collect(), next))
 }
 
-fn replan_task(task: &Task, replica: &ClusterState) -> Option<Replanned> {
+fn replan_task(task: &Task, state: &ClusterState) -> Option<Replanned> {
     let before = task.next.filter(|_| task.rules.timing == Timing::Recurring)?;
-    let timetable = match Timetable::of(task, replica.calendars().named_by(task)) {
+    let timetable = match Timetable::of(task, state.calendars().named_by(task)) {
         Ok(timetable) => timetable,
         Err(error) => {
             tracing::error!(task = %task.id, %error, "cannot replan a task");
@@ -94,7 +93,7 @@ fn replan_task(task: &Task, replica: &ClusterState) -> Option<Replanned> {
     };
     let next = timetable.next_after(task.settled.max(task.updated_at));
     let slot = task.slot;
-    let revision = replica.revision(task);
+    let revision = state.revision(task);
     (next != Some(before)).then_some(Replanned { slot, revision, before, next })
 }
 
@@ -105,7 +104,7 @@ pub(super) async fn propose_with_retry(
     leads: &impl Fn() -> bool,
 ) -> bool {
     while leads() {
-        let logged = dependencies.machine.read(ClusterState::log_time);
+        let logged = dependencies.replica.read(ClusterState::log_time);
         if let Ok(stamp) = dependencies.clocks.stamp(logged) {
             let command = Command { stamp, origin: Origin::Scheduler, request: request.clone() };
             if dependencies.log.propose(command.encode()).await.is_ok() {

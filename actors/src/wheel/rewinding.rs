@@ -33,14 +33,14 @@ pub(super) async fn set_back(
         let present = *leadership.borrow();
         present.leading && present.term == term
     };
-    if dependencies.machine.read(|replica| replica.corrections().count) == 0 {
+    if dependencies.replica.read(|state| state.corrections().count) == 0 {
         return;
     }
     let mut changed = 0;
     for pause in SCAN_DELAYS {
         tokio::time::sleep(pause).await;
         let mut from = 0;
-        while let Some((items, next)) = dependencies.machine.read(|replica| scan_batch(replica, from)) {
+        while let Some((items, next)) = dependencies.replica.read(|state| scan_batch(state, from)) {
             changed += items.len();
             let request = Request::SetTasksBack { items, since: Since };
             let nothing = matches!(&request, Request::SetTasksBack { items, .. } if items.is_empty());
@@ -57,16 +57,16 @@ pub(super) async fn set_back(
 }
 
 /// Returns the tasks of a batch that are ahead and the next slot, or `None` after the last one.
-fn scan_batch(replica: &ClusterState, from: u32) -> Option<(Vec<SetBack>, u32)> {
+fn scan_batch(state: &ClusterState, from: u32) -> Option<(Vec<SetBack>, u32)> {
     const _: () = assert!(SCAN_BATCH as usize <= REPLANS_PER_COMMAND_MAX, "one batch fits into a command");
-    if from >= replica.tasks().slots() {
+    if from >= state.tasks().slots() {
         return None;
     }
     let next = from.saturating_add(SCAN_BATCH);
-    let now = replica.logged();
-    let tasks = (from..next).filter_map(|slot| replica.tasks().get(slot)).filter(|task| task.is_ahead(now));
-    let set_back = |task| match Timetable::of(task, replica.calendars().named_by(task)) {
-        Ok(timetable) => Some(item(replica, task, &timetable, now)),
+    let now = state.logged();
+    let tasks = (from..next).filter_map(|slot| state.tasks().get(slot)).filter(|task| task.is_ahead(now));
+    let set_back = |task| match Timetable::of(task, state.calendars().named_by(task)) {
+        Ok(timetable) => Some(item(state, task, &timetable, now)),
         Err(error) => {
             tracing::error!(task = %task.id, %error, "cannot rewind a task");
             None
@@ -76,11 +76,11 @@ fn scan_batch(replica: &ClusterState, from: u32) -> Option<(Vec<SetBack>, u32)> 
 }
 
 fn item(
-    replica: &ClusterState,
+    state: &ClusterState,
     task: &escapement_domain::tasks::state::Task,
     timetable: &Timetable,
     now: Timestamp,
 ) -> SetBack {
-    let next = plan::set_back(task, timetable, replica.rewind_point(task, now));
-    SetBack { slot: task.slot, revision: replica.revision(task), next }
+    let next = plan::set_back(task, timetable, state.rewind_point(task, now));
+    SetBack { slot: task.slot, revision: state.revision(task), next }
 }

@@ -58,20 +58,20 @@ pub(super) fn deadline_of(task: &Task) -> Option<Timestamp> {
 }
 
 /// Returns the deadline of an execution's wait, if it is still waiting.
-fn until(replica: &ClusterState, (execution, wait): ExecutionWait) -> Option<Timestamp> {
-    replica.execution(execution)?.waits().find(|(_, present)| *present == wait).map(|(until, _)| until)
+fn until(state: &ClusterState, (execution, wait): ExecutionWait) -> Option<Timestamp> {
+    state.execution(execution)?.waits().find(|(_, present)| *present == wait).map(|(until, _)| until)
 }
 
 /// As [`until`], but a timeout of a parked execution starts again when its hold ends, which is `now` at the earliest.
-fn earliest_end(replica: &ClusterState, waiting: ExecutionWait, now: Timestamp) -> Option<Timestamp> {
-    let until = until(replica, waiting)?;
-    let open = replica.execution(waiting.0)?;
+fn earliest_end(state: &ClusterState, waiting: ExecutionWait, now: Timestamp) -> Option<Timestamp> {
+    let until = until(state, waiting)?;
+    let open = state.execution(waiting.0)?;
     let timeout = match waiting.1 {
         Wait::Queue { .. } => open.rules.queue_timeout,
         Wait::Whole => open.rules.execution_timeout,
         Wait::Retry { .. } => None,
     };
-    let suspended = timeout.filter(|_| replica.are_timeouts_suspended(open));
+    let suspended = timeout.filter(|_| state.are_timeouts_suspended(open));
     Some(suspended.map_or(until, |timeout| now.plus(timeout.max(PARKED_POLL_MIN))))
 }
 
@@ -97,9 +97,9 @@ impl Timers {
     }
 
     /// Rearms a slot's timer from the state, unless the task is taken.
-    pub(super) fn arm_slot(&mut self, slot: u32, replica: &ClusterState) {
+    pub(super) fn arm_slot(&mut self, slot: u32, state: &ClusterState) {
         if self.armed.get(slot as usize) != Some(&TAKEN) {
-            self.arm(slot, replica.tasks().get(slot).and_then(deadline_of));
+            self.arm(slot, state.tasks().get(slot).and_then(deadline_of));
         }
     }
 
@@ -143,11 +143,11 @@ impl Timers {
     }
 
     /// Returns a taken task and rearms it from the state, no earlier than `earliest`.
-    pub(super) fn release(&mut self, slot: u32, replica: &ClusterState, earliest: Timestamp) {
+    pub(super) fn release(&mut self, slot: u32, state: &ClusterState, earliest: Timestamp) {
         if let Some(armed) = self.armed.get_mut(slot as usize) {
             *armed = IDLE;
         }
-        let deadline = replica.tasks().get(slot).and_then(deadline_of);
+        let deadline = state.tasks().get(slot).and_then(deadline_of);
         self.arm(slot, deadline.map(|deadline| deadline.max(earliest)));
     }
 
@@ -162,9 +162,9 @@ impl Timers {
     }
 
     /// Removes waits that ended early, once there are many.
-    pub(super) fn drop_stale_waits(&mut self, replica: &ClusterState) {
-        if self.waits.len() > WAITS_PER_EXECUTION_MAX * replica.executions().len() + STALE_TIMERS_MAX {
-            self.waits.retain(|_, waiting| until(replica, waiting).is_some());
+    pub(super) fn drop_stale_waits(&mut self, state: &ClusterState) {
+        if self.waits.len() > WAITS_PER_EXECUTION_MAX * state.executions().len() + STALE_TIMERS_MAX {
+            self.waits.retain(|_, waiting| until(state, waiting).is_some());
         }
     }
 
@@ -173,14 +173,14 @@ impl Timers {
         &mut self,
         now: Timestamp,
         limit: usize,
-        replica: &ClusterState,
+        state: &ClusterState,
     ) -> Vec<ExecutionWait> {
         let mut ended = Vec::new();
         let mut postponed = Vec::new();
         while let remaining @ 1.. = limit.saturating_sub(ended.len() + postponed.len()) {
             let taken = &mut self.taken_waits;
             let advance = self.waits.advance(now, remaining, &mut |_, waiting| match earliest_end(
-                replica, waiting, now,
+                state, waiting, now,
             ) {
                 Some(until) if until > now => postponed.push((until, waiting)),
                 Some(_) if taken.insert(waiting) => ended.push(waiting),
@@ -201,12 +201,12 @@ impl Timers {
     pub(super) fn release_waits(
         &mut self,
         ended: &[ExecutionWait],
-        replica: &ClusterState,
+        state: &ClusterState,
         earliest: Timestamp,
     ) {
         for waiting in ended {
             self.taken_waits.remove(waiting);
-            if let Some(until) = until(replica, *waiting) {
+            if let Some(until) = until(state, *waiting) {
                 self.waits.insert(until.max(earliest), *waiting);
             }
         }
@@ -241,12 +241,12 @@ pub(super) fn slot_of(event: &Event) -> Option<u32> {
 }
 
 /// Returns the execution that an event made wait, and whether the event opened it.
-pub(super) fn waits_of(event: &Event, replica: &ClusterState) -> Option<(ExecutionId, bool)> {
+pub(super) fn waits_of(event: &Event, state: &ClusterState) -> Option<(ExecutionId, bool)> {
     match event {
         // With a million entries, a task lookup is much faster than an execution lookup.
         Event::TaskScheduled { slot, task, task_version, execution, held: false, .. }
             if !execution.is_step()
-                && replica.tasks().get(*slot).is_some_and(|now| {
+                && state.tasks().get(*slot).is_some_and(|now| {
                     let timeout = now.rules.queue_timeout.or(now.rules.execution_timeout);
                     (now.id, now.version, timeout) == (*task, *task_version, None)
                 }) =>

@@ -40,18 +40,18 @@ impl Timetables {
     ///
     /// # Errors
     /// As [`Timetable::of`].
-    pub(super) fn of(&mut self, task: &Task, replica: &ClusterState) -> Result<Timetable, TimetableError> {
+    pub(super) fn of(&mut self, task: &Task, state: &ClusterState) -> Result<Timetable, TimetableError> {
         if let Timing::Once { at, .. } = task.rules.timing
             && task.rules.calendars.is_empty()
         {
             self.blank.trigger = Trigger::Once { at, if_past: IfPast::Run };
             return Ok(Timetable::compile(&self.blank, task.id, task.created_at, Vec::new())?);
         }
-        let revision = replica.revision(task);
+        let revision = state.revision(task);
         if let Some(cached) = self.get(task.slot, revision) {
             return Ok(cached.clone());
         }
-        let timetable = Timetable::of(task, replica.calendars().named_by(task))?;
+        let timetable = Timetable::of(task, state.calendars().named_by(task))?;
         self.insert(task.slot, revision, timetable.clone());
         Ok(timetable)
     }

@@ -30,24 +30,24 @@ pub(super) struct UnattendedQueues {
 
 impl UnattendedQueues {
     /// Restarts a queue's grace period when a worker leases from it. A scan can miss a short lease.
-    pub(super) fn on_record(&mut self, record: &Record, replica: &ClusterState) {
+    pub(super) fn on_record(&mut self, record: &Record, state: &ClusterState) {
         let Event::TaskStarted { task, execution, holder: Holder::Outside { .. }, .. } = &record.event else {
             return;
         };
         let tenant = record.header.tenant;
-        let of_execution = replica.execution(*execution).map(|open| &open.rules);
-        let rules = of_execution.or_else(|| replica.task(tenant, *task).map(|task| &task.rules));
+        let of_execution = state.execution(*execution).map(|open| &open.rules);
+        let rules = of_execution.or_else(|| state.task(tenant, *task).map(|task| &task.rules));
         if let Some(Requirement::Queue(queue)) = rules.map(|rules| &rules.requirement) {
             self.since.remove(&(tenant, queue.clone()));
         }
     }
 
     /// Returns the request that reports the queues whose condition has changed, if there are any.
-    pub(super) fn due(&mut self, replica: &ClusterState, now: Duration) -> Option<Request> {
+    pub(super) fn due(&mut self, state: &ClusterState, now: Duration) -> Option<Request> {
         if now < self.next_scan {
             return None;
         }
-        let queues = replica.queue();
+        let queues = state.queue();
         let lacking = queues
             .runnable_queues()
             .chain(queues.blocked_queues())

@@ -52,25 +52,20 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
-    pub(super) fn new(
-        replica: &ClusterState,
-        pauses: Pauses,
-        expiries: Expiries,
-        monotonic: Duration,
-    ) -> Self {
-        let breakers = Breakers::of(replica);
-        let incidents = IncidentTimers::of(replica);
+    pub(super) fn new(state: &ClusterState, pauses: Pauses, expiries: Expiries, monotonic: Duration) -> Self {
+        let breakers = Breakers::of(state);
+        let incidents = IncidentTimers::of(state);
         let queues = UnattendedQueues::default();
         Self {
             window_at: monotonic + WINDOW_TICK.into(),
             window_divisor: NonZeroU64::MIN,
             continued: false,
             breakers,
-            business_days: BusinessDayChecks::of(replica),
-            calendars: CalendarChecks::of(replica),
+            business_days: BusinessDayChecks::of(state),
+            calendars: CalendarChecks::of(state),
             dates: DateChecks::default(),
             incidents,
-            drain_end: replica.agents().next_drain_end(),
+            drain_end: state.agents().next_drain_end(),
             pauses,
             expiries,
             queues,
@@ -86,14 +81,14 @@ impl Upkeep {
     }
 
     /// Tracks the deadlines that the records of an entry announce, and arms their timers.
-    pub(super) fn follow(&mut self, timers: &mut Timers, records: &[Record], replica: &ClusterState) {
+    pub(super) fn follow(&mut self, timers: &mut Timers, records: &[Record], state: &ClusterState) {
         for record in records {
             self.breakers.on_record(record);
             self.business_days.on_record(record);
-            self.calendars.on_record(record, replica);
+            self.calendars.on_record(record, state);
             self.incidents.on_record(record);
             self.waits.on_record(record);
-            self.queues.on_record(record, replica);
+            self.queues.on_record(record, state);
             if let Event::DrainTerms { terms, .. } = &record.event
                 && let Some(until) = terms.until
             {
@@ -102,118 +97,117 @@ impl Upkeep {
         }
         self.dates.on_entry();
         for slot in records.iter().filter_map(|record| slot_of(&record.event)) {
-            timers.arm_slot(slot, replica);
-            if let Some(task) = replica.tasks().get(slot) {
+            timers.arm_slot(slot, state);
+            if let Some(task) = state.tasks().get(slot) {
                 self.pauses.note(task);
                 self.expiries.note(task);
             }
         }
-        for (execution, opened) in records.iter().filter_map(|record| waits_of(&record.event, replica)) {
-            replica.execution(execution).into_iter().for_each(|open| timers.arm_waits(open, opened));
+        for (execution, opened) in records.iter().filter_map(|record| waits_of(&record.event, state)) {
+            state.execution(execution).into_iter().for_each(|open| timers.arm_waits(open, opened));
         }
-        timers.drop_stale_waits(replica);
+        timers.drop_stale_waits(state);
     }
 
     /// Returns the most urgent proposal, if any. Leftover work can take many commands, so other due work is
     /// interleaved with it.
     pub(super) fn wanted(
         &mut self,
-        replica: &ClusterState,
+        state: &ClusterState,
         now: Timestamp,
         monotonic: Duration,
     ) -> Option<Request> {
         // Under load some rate is always due, so renewals must take turns with other work too.
-        let left_over = replica.left_over() || replica.queue().next_renewal().is_some_and(|at| at <= now);
-        let due = if left_over && !self.continued { None } else { self.due(replica, now, monotonic) };
+        let left_over = state.left_over() || state.queue().next_renewal().is_some_and(|at| at <= now);
+        let due = if left_over && !self.continued { None } else { self.due(state, now, monotonic) };
         self.continued = left_over && due.is_none();
         due.or(self.continued.then_some(Request::Continue))
     }
 
     /// Returns due work other than leftovers.
-    fn due(&mut self, replica: &ClusterState, now: Timestamp, monotonic: Duration) -> Option<Request> {
-        if replica.logged().since(now) > CLOCK_AHEAD_MAX {
-            tracing::warn!(logged = %replica.logged(), %now, "a clock that ran ahead was corrected: moving logged time back");
+    fn due(&mut self, state: &ClusterState, now: Timestamp, monotonic: Duration) -> Option<Request> {
+        if state.logged().since(now) > CLOCK_AHEAD_MAX {
+            tracing::warn!(logged = %state.logged(), %now, "a clock that ran ahead was corrected: moving logged time back");
             return Some(Request::CorrectClock { to: now, since: Since });
         }
-        if let Some(request) = self.calendars.due(replica, now).or_else(|| self.business_days.due(now)) {
+        if let Some(request) = self.calendars.due(state, now).or_else(|| self.business_days.due(now)) {
             return Some(request);
         }
-        let due = self.breakers.due(replica, now);
+        let due = self.breakers.due(state, now);
         if !due.is_empty() {
             return Some(Request::BreakersDue(due));
         }
-        let items = self.pauses.due(replica, now);
+        let items = self.pauses.due(state, now);
         if !items.is_empty() {
             return Some(Request::EndPauses { items, since: Since });
         }
         if self.drain_end.is_some_and(|end| end <= now) {
             // The drain may have been ended or extended since.
-            self.drain_end = replica.agents().next_drain_end();
+            self.drain_end = state.agents().next_drain_end();
             if self.drain_end.is_some_and(|end| end <= now) {
                 return Some(Request::EndDrains(now, Since));
             }
         }
-        let timers = replica.expired_monitor_timers(now);
+        let timers = state.expired_monitor_timers(now);
         if !timers.is_empty() {
             return Some(Request::Monitor(MonitorRequest::Expire { timers, since: Since }));
         }
-        let attended = replica.queue().attended();
+        let attended = state.queue().attended();
         let over = attended.take_while(|(.., until)| *until <= now).take(ATTENDANCES_PER_COMMAND_MAX);
         let over: Vec<_> = over.map(|(tenant, queue, until)| (tenant, queue.clone(), until)).collect();
         if !over.is_empty() {
             return Some(Request::AttendanceOver(over));
         }
-        if replica.queue().next_minute().is_some_and(|at| at <= now) {
+        if state.queue().next_minute().is_some_and(|at| at <= now) {
             return Some(Request::Continue);
         }
-        if let Some(request) = self.queues.due(replica, monotonic) {
+        if let Some(request) = self.queues.due(state, monotonic) {
             return Some(request);
         }
-        let checks = replica.deadlines().due(now);
+        let checks = state.deadlines().due(now);
         if !checks.is_empty() {
             return Some(Request::CheckDeadlines { checks, since: Since });
         }
-        if let Some(request) = self.dates.due(replica, now) {
+        if let Some(request) = self.dates.due(state, now) {
             return Some(request);
         }
-        if let Some((bulk, _)) = replica.staged().find(|(_, staged_at)| staged_at.plus(STAGE_LIFETIME) <= now)
-        {
+        if let Some((bulk, _)) = state.staged().find(|(_, staged_at)| staged_at.plus(STAGE_LIFETIME) <= now) {
             return Some(Request::AbandonStaged { bulk });
         }
         if self.window_at > monotonic {
-            let notifications = self.incidents.due(replica, now);
+            let notifications = self.incidents.due(state, now);
             if !notifications.is_empty() {
                 return Some(Request::Notification(NotificationRequest::Due { notifications, since: Since }));
             }
-            let slots = self.expiries.due(replica, now);
+            let slots = self.expiries.due(state, now);
             let expiry = (!slots.is_empty()).then_some(Request::ExpireTasks(slots, Since));
-            return expiry.or_else(|| self.waits.due(replica, now, monotonic));
+            return expiry.or_else(|| self.waits.due(state, now, monotonic));
         }
         self.window_at = monotonic + Span(WINDOW_TICK.0 / self.window_divisor).into();
         let commands = now.minus(Span(COMMAND_WINDOW.0 / self.window_divisor));
         let keys = now.minus(Span(IDEMPOTENCY_WINDOW.0 / self.window_divisor));
         // The state expires nothing until it has seen enough of these ticks.
-        (!replica.window().is_empty()).then_some(Request::AdvanceWindow { commands, keys })
+        (!state.window().is_empty()).then_some(Request::AdvanceWindow { commands, keys })
     }
 
     /// Returns the next deadline that no event announces.
-    pub(super) fn next(&self, replica: &ClusterState) -> Option<Timestamp> {
-        let attendance = replica.queue().attended().next().map(|(.., until)| until);
-        let minute = replica.queue().next_minute();
-        let deadline = replica.deadlines().next();
+    pub(super) fn next(&self, state: &ClusterState) -> Option<Timestamp> {
+        let attendance = state.queue().attended().next().map(|(.., until)| until);
+        let minute = state.queue().next_minute();
+        let deadline = state.deadlines().next();
         let timers = [self.breakers.next(), self.pauses.next(), self.expiries.next(), self.incidents.next()];
         timers
             .into_iter()
             .chain([
                 self.calendars.next(),
                 self.business_days.next(),
-                self.dates.next(replica),
+                self.dates.next(state),
                 self.drain_end,
                 attendance,
                 minute,
-                replica.queue().next_renewal(),
+                state.queue().next_renewal(),
                 deadline,
-                replica.monitors().next_deadline(),
+                state.monitors().next_deadline(),
             ])
             .flatten()
             .min()
@@ -235,7 +229,7 @@ mod tests {
 
     use super::*;
 
-    fn execute(replica: &mut ClusterState, index: u64, at: Timestamp, request: Request) {
+    fn execute(state: &mut ClusterState, index: u64, at: Timestamp, request: Request) {
         let client = Client {
             command: CommandId(u128::from(index)),
             issued_at: at,
@@ -245,7 +239,7 @@ mod tests {
             correlation_id: "request".into(),
         };
         let command = Command { stamp: at.into(), origin: Origin::Client(client), request };
-        let response = replica.apply(index, &command, &mut Vec::new());
+        let response = state.apply(index, &command, &mut Vec::new());
         assert!(response.outcome.is_ok(), "{:?}", response.outcome);
     }
 
@@ -266,25 +260,25 @@ mod tests {
     /// A tenant with a large backlog must not keep another tenant's breaker open.
     #[test]
     fn other_due_work_is_interleaved_with_leftover_work() {
-        let mut replica = ClusterState::default();
+        let mut state = ClusterState::default();
         let now = Timestamp(0).plus(STAGE_LIFETIME).plus(STAGE_LIFETIME);
-        execute(&mut replica, 1, Timestamp(0), stage(1, 0, 1));
+        execute(&mut state, 1, Timestamp(0), stage(1, 0, 1));
         for part in 0..4 {
-            execute(&mut replica, 2 + u64::from(part), now, stage(2, part, CREATES_PER_COMMAND_MAX));
+            execute(&mut state, 2 + u64::from(part), now, stage(2, part, CREATES_PER_COMMAND_MAX));
         }
-        execute(&mut replica, 6, now, Request::CommitStaged { bulk: CommandId(2), parts: 4 });
-        assert!(replica.left_over());
+        execute(&mut state, 6, now, Request::CommitStaged { bulk: CommandId(2), parts: 4 });
+        assert!(state.left_over());
 
-        let mut upkeep = Upkeep::new(&replica, Pauses::default(), Expiries::default(), Duration::ZERO);
-        let wanted: Vec<_> = (0..4).filter_map(|_| upkeep.wanted(&replica, now, Duration::ZERO)).collect();
+        let mut upkeep = Upkeep::new(&state, Pauses::default(), Expiries::default(), Duration::ZERO);
+        let wanted: Vec<_> = (0..4).filter_map(|_| upkeep.wanted(&state, now, Duration::ZERO)).collect();
         let [first, due, third, again] = &wanted[..] else { panic!("{wanted:?}") };
         assert_eq!((first, third), (&Request::Continue, &Request::Continue));
         assert_eq!(due, &Request::AbandonStaged { bulk: CommandId(1) });
         assert_eq!(discriminant(due), discriminant(again));
 
-        let mut idle = Upkeep::new(&replica, Pauses::default(), Expiries::default(), Duration::ZERO);
-        execute(&mut replica, 7, now, Request::AbandonStaged { bulk: CommandId(1) });
-        let wanted = || idle.wanted(&replica, now, Duration::ZERO);
+        let mut idle = Upkeep::new(&state, Pauses::default(), Expiries::default(), Duration::ZERO);
+        execute(&mut state, 7, now, Request::AbandonStaged { bulk: CommandId(1) });
+        let wanted = || idle.wanted(&state, now, Duration::ZERO);
         let only_continues = std::iter::repeat_with(wanted).take(5).all(|one| one == Some(Request::Continue));
         assert!(only_continues, "nothing else is due");
     }

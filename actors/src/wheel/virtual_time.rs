@@ -54,14 +54,14 @@ impl VirtualLeader {
     /// An empty cluster.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
-        let replica = ClusterState::default();
+        let state = ClusterState::default();
         // The monotonic clock stands still, which turns off the sweeps that only report.
-        let upkeep = Upkeep::new(&replica, Pauses::default(), Expiries::default(), Duration::ZERO);
+        let upkeep = Upkeep::new(&state, Pauses::default(), Expiries::default(), Duration::ZERO);
         let (timers, timetables) = (Timers::new(now), Timetables::default());
         Self {
             records: Vec::new(),
             journal: None,
-            replica,
+            state,
             now,
             index: 0,
             timers,

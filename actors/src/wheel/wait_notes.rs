@@ -52,7 +52,7 @@ impl WaitNotes {
 
     pub(super) fn due(
         &mut self,
-        replica: &ClusterState,
+        state: &ClusterState,
         now: Timestamp,
         monotonic: Duration,
     ) -> Option<Request> {
@@ -61,7 +61,7 @@ impl WaitNotes {
         }
         self.next_sweep = monotonic + SWEEP_INTERVAL;
         let mut waiting = BTreeMap::new();
-        for (tenant, note) in replica.wait_notes(now.minus(WAIT_MIN)) {
+        for (tenant, note) in state.wait_notes(now.minus(WAIT_MIN)) {
             waiting.entry((tenant, note.line.clone())).or_insert(note);
         }
         self.lines.retain(|line, _| waiting.contains_key(line));

@@ -121,7 +121,7 @@ impl LeaseActor {
         self.loss_logged.clear();
         let dependencies = self.dependencies.clone();
         let settled = async move {
-            while dependencies.machine.is_held() || dependencies.log.read_barrier().await.is_err() {
+            while dependencies.replica.is_held() || dependencies.log.read_barrier().await.is_err() {
                 if !leads(&dependencies, term) {
                     return false;
                 }
@@ -133,7 +133,7 @@ impl LeaseActor {
             if settled && leads(&actor.dependencies, term) {
                 actor.leading_since = actor.dependencies.clock.monotonic();
                 let until = actor.leading_since + recorded_lease(&actor.dependencies);
-                actor.dependencies.machine.read(|replica| actor.table.lock().begin(replica.workers(), until));
+                actor.dependencies.replica.read(|state| actor.table.lock().begin(state.workers(), until));
                 actor.external.lock().begin();
                 actor.contact = Arc::default();
                 actor.leading = Some(term);
@@ -150,7 +150,7 @@ impl LeaseActor {
         self.record_lease(now, ctx);
         let lease = granted_lease(&self.dependencies);
         let expired =
-            self.dependencies.machine.read(|replica| self.table.lock().sweep(replica.workers(), now, lease));
+            self.dependencies.replica.read(|state| self.table.lock().sweep(state.workers(), now, lease));
         for key in expired {
             if !self.losing.insert(key) {
                 continue;
@@ -175,7 +175,7 @@ impl LeaseActor {
         }
         let wall_clock = self.dependencies.clock.now();
         let findings =
-            self.dependencies.machine.read(|replica| self.contact.lock().sweep(replica, now, wall_clock));
+            self.dependencies.replica.read(|state| self.contact.lock().sweep(state, now, wall_clock));
         if let Some((silent, online)) = findings.outage {
             tracing::warn!(
                 silent,
@@ -212,8 +212,8 @@ impl LeaseActor {
         let wall_clock = self.dependencies.clock.now();
         let ends = self
             .dependencies
-            .machine
-            .read(|replica| self.external.lock().sweep(replica, now, wall_clock, LEASE_ENDS_PER_COMMAND_MAX));
+            .replica
+            .read(|state| self.external.lock().sweep(state, now, wall_clock, LEASE_ENDS_PER_COMMAND_MAX));
         if ends.is_empty() || self.ending {
             return;
         }
@@ -224,7 +224,7 @@ impl LeaseActor {
 }
 
 fn recorded_lease(dependencies: &LeasesDependencies) -> Duration {
-    dependencies.machine.read(ClusterState::node_lease).into()
+    dependencies.replica.read(ClusterState::node_lease).into()
 }
 
 /// The length of the leases that this leader grants now.
@@ -242,7 +242,7 @@ async fn propose(
     dependencies: LeasesDependencies,
     request: Request,
 ) -> Result<Result<Accepted, Rejection>, SubmitError> {
-    let logged = dependencies.machine.read(|replica| replica.log_time());
+    let logged = dependencies.replica.read(|state| state.log_time());
     let stamp = dependencies.clocks.stamp(logged)?;
     let command = Command { stamp, origin: Origin::Scheduler, request }.encode();
     Ok(dependencies.log.propose(command).await?.outcome)
@@ -258,9 +258,10 @@ async fn renew(
 ) -> Result<Renewed, SubmitError> {
     let key = (renewal.node, renewal.incarnation);
     let (node, incarnation) = key;
-    let status = || dependencies.machine.read(|replica| table.lock().status(key, replica.workers()));
+    let status =
+        || dependencies.replica.read(|cluster_state| table.lock().status(key, cluster_state.workers()));
     let is_reconfigured =
-        dependencies.machine.read(|state| state.would_reconfigure(key, renewal.slots, &renewal.offers));
+        dependencies.replica.read(|state| state.would_reconfigure(key, renewal.slots, &renewal.offers));
     match status() {
         WorkerStatus::Gone => return Ok(Renewed::Lost),
         WorkerStatus::Known { .. } if !is_reconfigured => {}
@@ -285,7 +286,7 @@ async fn renew(
     // for the state to catch up, which is slow after a burst: workers lost in this term are in the table, and
     // those lost earlier have been in the state since the term began.
     let applied = match Bug::DeposedLeader.is_planted() {
-        true => dependencies.machine.applied(),
+        true => dependencies.replica.applied(),
         false => dependencies.log.read_index().await?,
     };
     if !leads(&dependencies, term) {
@@ -315,11 +316,11 @@ async fn extend_external(
     if !leads(&dependencies, term) {
         return Err(SubmitError::NotLeader { leader: dependencies.log.leadership().borrow().leader });
     }
-    Ok(dependencies.machine.read(|replica| {
-        let tenant = replica.tenant_number(&heartbeat.tenant);
-        let open = replica.execution(heartbeat.execution).filter(|open| Some(open.tenant) == tenant);
+    Ok(dependencies.replica.read(|state| {
+        let tenant = state.tenant_number(&heartbeat.tenant);
+        let open = state.execution(heartbeat.execution).filter(|open| Some(open.tenant) == tenant);
         let Some(open) = open else { return HeartbeatResponse::NoSuchExecution };
-        match external.lock().extend(replica, open, heartbeat.token, received, dependencies.clock.now()) {
+        match external.lock().extend(state, open, heartbeat.token, received, dependencies.clock.now()) {
             Some(lease) => HeartbeatResponse::Until {
                 lease_millis: u64::try_from(lease.as_millis()).unwrap_or(u64::MAX),
                 cancel: open.cancelling.is_some() || open.has_overrun() && !lease.is_zero(),
@@ -337,7 +338,7 @@ async fn propose_for_agents(
     if requests.is_empty() {
         return Ok(0);
     }
-    let stamp = dependencies.clocks.stamp(dependencies.machine.read(ClusterState::log_time))?;
+    let stamp = dependencies.clocks.stamp(dependencies.replica.read(ClusterState::log_time))?;
     let proposals = requests.into_iter().map(|request| {
         let command = Command { stamp, origin: Origin::Scheduler, request: Request::Agent(request, Since) };
         dependencies.log.propose(command.encode())
@@ -448,7 +449,7 @@ impl Handler<SyncAgents> for LeaseActor {
         };
         let received = self.dependencies.clock.monotonic();
         self.dependencies
-            .machine
+            .replica
             .read(|replica| self.contact.lock().receive(replica, &batch.heartbeats, received));
         let response = sync_agents(self.dependencies.clone(), self.contact.clone(), term, batch);
         ctx.spawn(wrap_future(response).map(move |response, _: &mut Self, _| drop(reply.send(response))));

@@ -121,18 +121,18 @@ pub(super) fn silence_requests(silent: &[AttemptId]) -> impl Iterator<Item = Age
     chunks.map(|ids| AgentRequest::SetContact { silent: ids.to_vec(), reached: Vec::new() })
 }
 
-fn has_other_host(replica: &ClusterState, open: &Execution, holder: &AgentId) -> bool {
-    let Some(needs) = open.rules.requirement.host().filter(|_| !replica.is_bound(open)) else { return false };
-    let takes_work = |host: &AgentId| replica.instances(host).is_none_or(Instances::takes_work);
-    replica.queue().available_hosts(open.tenant, needs).any(|host| host != holder && takes_work(host))
+fn has_other_host(state: &ClusterState, open: &Execution, holder: &AgentId) -> bool {
+    let Some(needs) = open.rules.requirement.host().filter(|_| !state.is_bound(open)) else { return false };
+    let takes_work = |host: &AgentId| state.instances(host).is_none_or(Instances::takes_work);
+    state.queue().available_hosts(open.tenant, needs).any(|host| host != holder && takes_work(host))
 }
 
 impl ContactTable {
     /// Records heartbeats. If one changes a condition, the next sweep is not delayed.
-    pub(super) fn receive(&mut self, replica: &ClusterState, agents: &[AgentId], now: Duration) {
+    pub(super) fn receive(&mut self, state: &ClusterState, agents: &[AgentId], now: Duration) {
         for id in agents {
             self.record_heartbeat(id, now);
-            let Some(agent) = replica.agents().get(id) else { continue };
+            let Some(agent) = state.agents().get(id) else { continue };
             if !agent.is_online || agent.held.values().any(|held| held.is_unreachable) {
                 self.next_sweep = now;
             }
@@ -146,29 +146,29 @@ impl ContactTable {
     }
 
     /// Syncs the table with the state. Returns each change of condition repeatedly, until the state records it.
-    pub(super) fn sweep(&mut self, replica: &ClusterState, now: Duration, wall_clock: Timestamp) -> Findings {
+    pub(super) fn sweep(&mut self, state: &ClusterState, now: Duration, wall_clock: Timestamp) -> Findings {
         if now < self.next_sweep {
             return Findings::default();
         }
         self.next_sweep = now + SWEEP_INTERVAL;
         let mut withdrawn = std::mem::take(&mut self.withdrawn);
-        withdrawn.retain(|execution| replica.execution(*execution).is_some());
-        let agents = replica.agents().iter().map(|(id, agent)| {
+        withdrawn.retain(|execution| state.execution(*execution).is_some());
+        let agents = state.agents().iter().map(|(id, agent)| {
             let attempts = agent.held.iter().filter_map(|(execution, held)| {
-                let open = replica.execution(*execution)?;
-                let is_offered = replica.acceptance(open) == Some(Acceptance::Offered);
+                let open = state.execution(*execution)?;
+                let is_offered = state.acceptance(open) == Some(Acceptance::Offered);
                 Some(AttemptState {
                     id: (open.id, open.grant()?.token),
                     silence_timeout: open.rules.silence_timeout().into(),
                     is_offered,
                     is_movable: is_offered
                         && !withdrawn.contains(execution)
-                        && has_other_host(replica, open, id),
-                    outlasts_silence: replica.outlasts_silence(open),
+                        && has_other_host(state, open, id),
+                    outlasts_silence: state.outlasts_silence(open),
                     is_unreachable: held.is_unreachable,
                     reboots: open.rules.requirement.reboots(),
-                    is_overdue: replica.is_reboot_overdue(open, wall_clock)
-                        || replica.is_silent_past_timeout(open, wall_clock),
+                    is_overdue: state.is_reboot_overdue(open, wall_clock)
+                        || state.is_silent_past_timeout(open, wall_clock),
                     timeout: open.rules.timeout.into(),
                 })
             });
@@ -176,11 +176,11 @@ impl ContactTable {
             (id, (!agent.is_revoked).then_some(agent.is_online), attempts)
         });
         let findings =
-            Findings { stalled: replica.stalled_runs(wall_clock).collect(), ..self.check(agents, now) };
+            Findings { stalled: state.stalled_runs(wall_clock).collect(), ..self.check(agents, now) };
         withdrawn.extend(findings.unaccepted.iter().map(|(execution, _)| *execution));
         self.withdrawn = withdrawn;
-        if self.agents.len() > replica.agents().iter().len() {
-            self.agents.retain(|id, _| replica.agents().get(id).is_some());
+        if self.agents.len() > state.agents().iter().len() {
+            self.agents.retain(|id, _| state.agents().get(id).is_some());
         }
         findings
     }

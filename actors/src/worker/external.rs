@@ -38,8 +38,8 @@ struct Lease {
 
 impl Lease {
     /// The time beyond which no heartbeat keeps it.
-    fn limit(&self, replica: &ClusterState, open: &Execution, now: Duration) -> Duration {
-        let is_kept = self.times_out <= now && replica.outlasts_timeout(open);
+    fn limit(&self, state: &ClusterState, open: &Execution, now: Duration) -> Duration {
+        let is_kept = self.times_out <= now && state.outlasts_timeout(open);
         if is_kept { self.times_out + Duration::from(OVERRUN_MAX) } else { self.times_out }
     }
 }
@@ -49,19 +49,19 @@ impl ExternalLeases {
     /// the ended leases, repeatedly until the state records them.
     pub(super) fn sweep(
         &mut self,
-        replica: &ClusterState,
+        state: &ClusterState,
         now: Duration,
         wall_clock: Timestamp,
         limit: usize,
     ) -> Vec<LeaseEnd> {
         let mut present = BTreeMap::new();
         let mut ends = Vec::new();
-        for open in replica.leased().filter(|open| !replica.monitors().is_run(open)) {
+        for open in state.leased().filter(|open| !state.monitors().is_run(open)) {
             let Some((key, lease)) = held(open) else { continue };
             let known = self.leases.get(&key).copied();
             let mut lease = known.unwrap_or_else(|| begin(open, lease, now, wall_clock));
             let timed_out = lease.times_out <= now && !open.has_overrun();
-            lease.ended |= lease.until.min(lease.limit(replica, open, now)) <= now;
+            lease.ended |= lease.until.min(lease.limit(state, open, now)) <= now;
             if (lease.ended || timed_out) && ends.len() < limit {
                 ends.push(LeaseEnd { execution: key.0, token: key.1, timed_out });
             }
@@ -74,7 +74,7 @@ impl ExternalLeases {
     /// Extends a lease; `None` if it has ended, or the state does not know it.
     pub(super) fn extend(
         &mut self,
-        replica: &ClusterState,
+        state: &ClusterState,
         open: &Execution,
         token: u64,
         now: Duration,
@@ -82,7 +82,7 @@ impl ExternalLeases {
     ) -> Option<Duration> {
         let (key, length) = held(open).filter(|((_, held), _)| *held == token)?;
         let lease = self.leases.entry(key).or_insert_with(|| begin(open, length, now, wall_clock));
-        let limit = lease.limit(replica, open, now);
+        let limit = lease.limit(state, open, now);
         if lease.ended || lease.until.min(limit) <= now {
             return None;
         }

@@ -45,7 +45,7 @@ pub struct LeasesDependencies {
     /// The log of this node.
     pub log: Arc<dyn Log>,
     /// The replicated state.
-    pub machine: Arc<LocalReplica>,
+    pub replica: Arc<LocalReplica>,
     /// This node's clock.
     pub clock: Arc<dyn Clock>,
     /// Tracks clock agreement.

@@ -230,12 +230,12 @@ impl TestCluster {
         let clocks = ClockWatch::new(id, clock.clone());
         clocks.count([id].into());
         let log = FakeLog::new(id, self.shared.clone());
-        let machine = self.shared.machine.clone();
+        let replica = self.shared.replica.clone();
         let disk = Arc::new(FakeDisk::default());
         let disk_space = DiskSpaceWatch::new(disk.clone(), clock.clone(), None);
         let router = TaskRouter::start(TaskRouterDependencies {
             log: log.clone(),
-            machine: machine.clone(),
+            replica: replica.clone(),
             clock: clock.clone(),
             clocks: clocks.clone(),
             disk_space: disk_space.clone(),
@@ -244,14 +244,14 @@ impl TestCluster {
         });
         let leases = Leases::start(LeasesDependencies {
             log: log.clone(),
-            machine: machine.clone(),
+            replica: replica.clone(),
             clock: clock.clone(),
             clocks: clocks.clone(),
             lease,
         });
         let wheel = WheelHandle::start(WheelDependencies {
             log: log.clone(),
-            machine: machine.clone(),
+            replica: replica.clone(),
             clock: clock.clone(),
             clocks: clocks.clone(),
             disk_space: disk_space.clone(),
@@ -273,7 +273,7 @@ impl TestCluster {
                     programs: Programs::Any,
                 },
                 leader: Arc::new(FakeLeader { from: id, directory: self.directory.clone() }),
-                machine,
+                replica,
                 clock: clock.clone(),
                 entropy: Arc::new(Counting::default()),
                 executors: Arc::new(Executors {
@@ -301,7 +301,7 @@ impl TestCluster {
         let command = self.commands.fetch_add(1, Ordering::Relaxed) + 1;
         Client {
             command: CommandId(u128::from(command)),
-            issued_at: self.nodes[&1].log.shared.machine.read(|replica| replica.logged().max(BEGIN)),
+            issued_at: self.nodes[&1].log.shared.replica.read(|state| state.logged().max(BEGIN)),
             idempotency: None,
             tenant: TENANT.into(),
             subject: "ann".into(),
@@ -324,30 +324,30 @@ impl TestCluster {
 
     /// Whether the wheel has made its startup proposal.
     pub(crate) fn has_started(&self) -> bool {
-        self.shared.machine.read(|replica| !replica.zone_data().is_empty())
+        self.shared.replica.read(|state| !state.zone_data().is_empty())
     }
 
     pub(crate) fn task(&self, task: TaskId) -> Option<Task> {
-        self.shared.machine.read(|replica| replica.task(replica.tenant_number(TENANT)?, task).cloned())
+        self.shared.replica.read(|state| state.task(state.tenant_number(TENANT)?, task).cloned())
     }
 
     pub(crate) fn open(&self) -> Vec<Arc<Execution>> {
-        self.shared.machine.read(|replica| replica.executions().values().cloned().collect())
+        self.shared.replica.read(|state| state.executions().values().cloned().collect())
     }
 
     /// How many queues are reported as unattended.
     pub(crate) fn reported(&self) -> usize {
-        self.shared.machine.read(|replica| replica.queue().reported().count())
+        self.shared.replica.read(|state| state.queue().reported().count())
     }
 
     /// How many queues count as attended.
     pub(crate) fn attended(&self) -> usize {
-        self.shared.machine.read(|replica| replica.queue().attended().count())
+        self.shared.replica.read(|state| state.queue().attended().count())
     }
 
     /// Returns the number of registered workers.
     pub(crate) fn workers(&self) -> usize {
-        self.shared.machine.read(|replica| replica.workers().len())
+        self.shared.replica.read(|state| state.workers().len())
     }
 }
 

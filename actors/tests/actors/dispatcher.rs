@@ -184,9 +184,9 @@ fn an_idle_worker_drains_at_once() {
         let cluster = TestCluster::new(1, &[1]);
         until(|| cluster.workers() == 1).await;
         let dispatcher = cluster.nodes[&1].dispatcher.clone().expect("node 1 works");
-        let before = cluster.shared.machine.applied();
+        let before = cluster.shared.replica.applied();
         dispatcher.drain(Duration::from_secs(60)).await;
-        assert_eq!(cluster.shared.machine.applied(), before + 1, "the drain itself");
+        assert_eq!(cluster.shared.replica.applied(), before + 1, "the drain itself");
     });
 }
 
@@ -251,10 +251,10 @@ fn a_snapshot_restore_affects_neither_running_attempts_nor_the_wheel() {
         let first = cluster.create(7, scripted(once(10))).await;
         let second = cluster.create(8, scripted(once(12))).await;
         until(|| cluster.script.starts().len() == 1).await;
-        let (index, snapshot) = cluster.shared.machine.freeze();
+        let (index, snapshot) = cluster.shared.replica.freeze();
         let mut bytes = Vec::new();
         snapshot.write_to(&mut bytes).expect("writing to memory succeeds");
-        cluster.shared.machine.restore(index, &mut bytes.as_slice()).expect("it was just written");
+        cluster.shared.replica.restore(index, &mut bytes.as_slice()).expect("it was just written");
         until(|| last_status(&cluster, second) == Some(Status::Succeeded)).await;
         assert_eq!(last_status(&cluster, first), Some(Status::Succeeded));
         assert_eq!(cluster.script.starts().len(), 2);
@@ -267,11 +267,11 @@ fn an_attempt_unknown_to_the_state_is_killed_and_not_counted_as_running() {
         let cluster = TestCluster::new(1, &[1]);
         *cluster.script.takes.lock() = Duration::from_secs(3_600);
         cluster.create(7, scripted(once(10))).await;
-        let (index, before) = cluster.shared.machine.freeze();
+        let (index, before) = cluster.shared.replica.freeze();
         let mut bytes = Vec::new();
         before.write_to(&mut bytes).expect("writing to memory succeeds");
         until(|| cluster.script.running() == 1).await;
-        cluster.shared.machine.restore(index, &mut bytes.as_slice()).expect("it was just written");
+        cluster.shared.replica.restore(index, &mut bytes.as_slice()).expect("it was just written");
         until(|| !cluster.script.ends().is_empty()).await;
         assert_eq!(cluster.script.ends(), [(NodeId(1), EndKind::Killed)]);
         assert_eq!(cluster.script.running(), cluster.script.starts().len() - 1);

@@ -229,9 +229,9 @@ fn polling_an_empty_queue_writes_no_log_entry() {
     play(async {
         let cluster = waiting(1, Span::hours(1)).await;
         lease(&cluster, 1).await;
-        let before = cluster.shared.machine.applied();
+        let before = cluster.shared.replica.applied();
         assert_eq!(lease(&cluster, 1).await, []);
-        assert_eq!(cluster.shared.machine.applied(), before);
+        assert_eq!(cluster.shared.replica.applied(), before);
     });
 }
 
@@ -240,7 +240,7 @@ fn a_waiter_is_woken_only_by_work_in_its_queue() {
     play(async {
         let cluster = waiting(1, Span::hours(1)).await;
         lease(&cluster, 1).await;
-        let watch = QueueWatch::start(&cluster.shared.machine);
+        let watch = QueueWatch::start(&cluster.shared.replica);
         let mut ticket = watch.join(TENANT, &"suites".into(), &"w1".into());
         let mut other = watch.join(TENANT, &"other".into(), &"w2".into());
         tokio::time::sleep(Duration::from_secs(20)).await;

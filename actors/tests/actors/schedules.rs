@@ -127,7 +127,7 @@ fn a_backfill_needs_a_past_range_with_occurrences() {
 fn a_leader_with_newer_zone_data_replans_every_task_even_after_an_older_leader() {
     play(async {
         let cluster = TestCluster::new(2, &[]);
-        let version = || cluster.shared.machine.read(|replica| replica.zone_data().to_string());
+        let version = || cluster.shared.replica.read(|state| state.zone_data().to_string());
         until(|| !version().is_empty()).await;
         let definition = overlapping(3_600);
         // As if older zone data had given another time.

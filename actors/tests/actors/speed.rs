@@ -70,7 +70,7 @@ impl Log for NullLog {
 }
 
 fn filled(definition: &Definition, next: Timestamp) -> Arc<LocalReplica> {
-    let machine = Arc::new(LocalReplica::default());
+    let replica = Arc::new(LocalReplica::default());
     let new = |id: usize| NewTask {
         task: TaskId(id as u128 + 1),
         rules: Box::new(SchedulingRules::of(definition)),
@@ -91,14 +91,14 @@ fn filled(definition: &Definition, next: Timestamp) -> Arc<LocalReplica> {
         };
         let request = Request::CreateTasks(ids.iter().copied().map(new).collect());
         let command = Command { stamp: BEGIN.into(), origin: Origin::Client(client), request }.encode();
-        machine.apply(index as u64 + 1, &[Bytes::from(command)]).expect("of this version");
+        replica.apply(index as u64 + 1, &[Bytes::from(command)]).expect("of this version");
     }
-    machine
+    replica
 }
 
 #[expect(clippy::disallowed_methods, reason = "this is the Clock of the measurement")]
 async fn measure(what: &str, definition: Definition, next: Timestamp) {
-    let machine = filled(&definition, next);
+    let replica = filled(&definition, next);
     let begin = Instant::now();
     let clock = Arc::new(RealClock(begin));
     let bytes = Arc::new(AtomicU64::new(0));
@@ -112,7 +112,7 @@ async fn measure(what: &str, definition: Definition, next: Timestamp) {
     let zone_data = Arc::new(|| zone_data_version().into());
     let _wheel = WheelHandle::start(WheelDependencies {
         log,
-        machine,
+        replica,
         clock,
         clocks,
         disk_space,

@@ -117,7 +117,7 @@ impl Entropy for Counting {
 
 /// The committed state that all nodes share.
 pub(crate) struct Shared {
-    pub(crate) machine: Arc<LocalReplica>,
+    pub(crate) replica: Arc<LocalReplica>,
     pub(crate) begin: Instant,
     index: AtomicU64,
     /// Every command that was proposed, with its node, in order.
@@ -130,7 +130,7 @@ impl Shared {
     #[expect(clippy::disallowed_methods, reason = "this is the Clock of the tests")]
     pub(crate) fn new() -> Arc<Self> {
         let shared = Arc::new(Self {
-            machine: Arc::default(),
+            replica: Arc::default(),
             begin: Instant::now(),
             index: AtomicU64::new(0),
             proposed: Mutex::default(),
@@ -145,7 +145,7 @@ impl Shared {
         let index = self.index.fetch_add(1, Ordering::Relaxed) + 1;
         self.applied.lock().push(Command::decode(command).expect("a proposed command decodes"));
         let responses =
-            self.machine.apply(index, &[Bytes::copy_from_slice(command)]).expect("of this version");
+            self.replica.apply(index, &[Bytes::copy_from_slice(command)]).expect("of this version");
         CommandResponse::decode(responses.first().expect("one response per command"))
             .expect("a response decodes")
     }
@@ -290,11 +290,11 @@ impl Log for FakeLog {
     fn read_index(&self) -> BoxFuture<'static, Result<u64, SubmitError>> {
         let leadership = *self.leadership.borrow();
         let delay = self.faults.lock().delay;
-        let machine = self.shared.machine.clone();
+        let replica = self.shared.replica.clone();
         async move {
             tokio::time::sleep(delay).await;
             if leadership.leading {
-                Ok(machine.applied())
+                Ok(replica.applied())
             } else {
                 Err(SubmitError::NotLeader { leader: None })
             }

@@ -321,7 +321,7 @@ fn a_list_that_is_repeated_creates_nothing_twice() {
         let other = Submission { client, intent: Intent::CreateTasks(drafts(7_001..=7_500)) };
         let refused = cluster.nodes[&1].router.submit(other).await.map(|response| response.outcome);
         assert_eq!(refused, Ok(Err(Rejection::KeyReused)));
-        assert_eq!(cluster.shared.machine.read(|replica| replica.tasks().len()), 500);
+        assert_eq!(cluster.shared.replica.read(|state| state.tasks().len()), 500);
     });
 }
 
@@ -385,10 +385,10 @@ fn a_committed_bulk_responds_once_all_its_tasks_exist() {
             let staged = cluster.submit(1, Intent::StageTasks { bulk, part, tasks: list }).await;
             assert!(staged.is_ok_and(|response| response.outcome.is_ok()));
         }
-        assert_eq!(cluster.shared.machine.read(|replica| replica.tasks().len()), 0);
+        assert_eq!(cluster.shared.replica.read(|state| state.tasks().len()), 0);
         let committed = cluster.submit(1, Intent::Shared(Request::CommitStaged { bulk, parts: 3 })).await;
         assert_eq!(committed.map(|response| response.outcome), Ok(Ok(Accepted::Done)));
-        assert_eq!(cluster.shared.machine.read(|replica| replica.tasks().len()), 1_400);
+        assert_eq!(cluster.shared.replica.read(|state| state.tasks().len()), 1_400);
     });
 }
 

@@ -259,7 +259,7 @@ fn retries_happen_when_their_time_has_come() {
         until(|| cluster.task(task).is_some_and(|task| task.activity.last_execution.is_some())).await;
         let starts = cluster.script.starts();
         assert_eq!(starts.iter().map(|(_, attempt, _)| *attempt).collect::<Vec<_>>(), [1, 2, 3]);
-        let elapsed = cluster.shared.machine.read(|replica| replica.logged().since(at(10)));
+        let elapsed = cluster.shared.replica.read(|state| state.logged().since(at(10)));
         assert!((3_000..3_200).contains(&elapsed.0), "one second, then two: {elapsed}");
     });
 }
@@ -274,7 +274,7 @@ fn a_new_leader_knows_how_long_executions_may_wait() {
         until(|| !cluster.open().is_empty()).await;
         cluster.lead(2, 2);
         until(|| cluster.open().is_empty()).await;
-        let elapsed = cluster.shared.machine.read(|replica| replica.logged().since(at(10)));
+        let elapsed = cluster.shared.replica.read(|state| state.logged().since(at(10)));
         assert!((5_000..5_200).contains(&elapsed.0), "{elapsed}");
         let last = cluster.task(task).and_then(|task| task.activity.last_execution).expect("it ended");
         assert_eq!(last.status, Status::TimedOut);
@@ -289,7 +289,7 @@ fn an_attempt_is_cancelled_when_the_time_of_its_execution_is_over() {
         let definition = Definition { execution_timeout: Some(Span::seconds(5)), ..scripted(once(10)) };
         let task = cluster.create(7, definition).await;
         until(|| cluster.task(task).is_some_and(|task| task.activity.last_execution.is_some())).await;
-        let elapsed = cluster.shared.machine.read(|replica| replica.logged().since(at(10)));
+        let elapsed = cluster.shared.replica.read(|state| state.logged().since(at(10)));
         assert!((5_000..5_500).contains(&elapsed.0), "{elapsed}");
         assert_eq!(cluster.script.ends(), [(NodeId(1), EndKind::Cancelled)]);
         let last = cluster.task(task).and_then(|task| task.activity.last_execution).expect("it ended");
@@ -305,8 +305,8 @@ fn stored_responses_and_uncommitted_bulks_expire() {
         let draft = Draft { task: TaskId(9), definition: noop(once(86_400)), paused: false };
         let stage = Intent::StageTasks { bulk: client.command, part: 0, tasks: vec![draft] };
         cluster.submit(1, stage).await.expect("node 1 leads").outcome.expect("it fits");
-        let staged = || cluster.shared.machine.read(|replica| replica.staged().count());
-        let oldest = || cluster.shared.machine.read(|replica| replica.window().oldest());
+        let staged = || cluster.shared.replica.read(|state| state.staged().count());
+        let oldest = || cluster.shared.replica.read(|state| state.window().oldest());
         assert_eq!(staged(), 1);
         tokio::time::sleep(Duration::from_secs(121)).await;
         assert_eq!(staged(), 0);

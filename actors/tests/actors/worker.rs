@@ -26,12 +26,12 @@ fn renewal(node: u64, incarnation: u128, draining: bool) -> Renewal {
 
 fn condition(cluster: &TestCluster, node: u64, incarnation: u128) -> Option<Condition> {
     let key = (NodeId(node), Incarnation(incarnation));
-    cluster.shared.machine.read(|replica| replica.workers().get(&key).map(|worker| worker.condition))
+    cluster.shared.replica.read(|state| state.workers().get(&key).map(|worker| worker.condition))
 }
 
 /// The renewal response when the state is fully applied.
 fn three_seconds(cluster: &TestCluster) -> Renewed {
-    Renewed::Until { lease_millis: 3_000, applied: cluster.shared.machine.applied() }
+    Renewed::Until { lease_millis: 3_000, applied: cluster.shared.replica.applied() }
 }
 
 /// Retries a renewal until the node's lease table responds.
@@ -135,7 +135,7 @@ async fn lease_millis(cluster: &TestCluster, leader: u64, worker: u64) -> u64 {
 fn a_leader_with_shorter_leases_waits_out_those_of_its_predecessor() {
     play(async {
         let cluster = unequal_nodes();
-        let recorded = || cluster.shared.machine.read(|replica| replica.node_lease().0);
+        let recorded = || cluster.shared.replica.read(|state| state.node_lease().0);
         renewed(&cluster, 1, renewal(5, 1, false)).await;
         until(|| recorded() == 10_000).await;
         assert_eq!(lease_millis(&cluster, 1, 5).await, 10_000);
@@ -214,9 +214,9 @@ fn a_lost_attempt_restarts_elsewhere_within_five_seconds_and_never_concurrently(
         until(|| cluster.script.starts().len() == 1).await;
         let first = cluster.script.starts()[0].0;
         cluster.directory.cut_off.lock().insert(first);
-        let before = cluster.shared.machine.read(|replica| replica.logged());
+        let before = cluster.shared.replica.read(|state| state.logged());
         until(|| cluster.script.starts().len() == 2).await;
-        let took = cluster.shared.machine.read(|replica| replica.logged()).since(before);
+        let took = cluster.shared.replica.read(|state| state.logged()).since(before);
         assert!(took.0 < 5_000, "{took}");
         assert_ne!(cluster.script.starts()[1].0, first);
         let seen = cluster.script.seen.lock().clone();

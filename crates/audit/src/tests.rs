@@ -60,7 +60,7 @@ fn definition() -> Definition {
 
 /// Applies one command per second to a state machine.
 struct Driver {
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     index: u64,
 }
 
@@ -69,7 +69,7 @@ impl Driver {
         self.index += 1;
         let at = Timestamp(NOW + 1_000 * i64::try_from(self.index).expect("few"));
         let command = Command { stamp: at.into(), origin, request };
-        self.machine.apply(self.index, &[Bytes::from(command.encode())]).expect("of this version");
+        self.replica.apply(self.index, &[Bytes::from(command.encode())]).expect("of this version");
     }
 
     fn client(&mut self, tenant: &str, request: Request) {
@@ -102,8 +102,8 @@ impl Driver {
     }
 
     fn run_through(&mut self, tenant: TenantId, id: u128) {
-        let due = self.machine.read(|replica| {
-            let task = replica.task(tenant, TaskId(id)).expect("it exists");
+        let due = self.replica.read(|state| {
+            let task = state.task(tenant, TaskId(id)).expect("it exists");
             let due = task.next.expect("in the future");
             let next = Some(Timestamp(due.0 + 500));
             Due {
@@ -117,7 +117,7 @@ impl Driver {
             }
         });
         self.apply(Origin::Scheduler, Request::Fire(vec![due]));
-        let open = self.machine.read(|replica| replica.executions().values().next().cloned());
+        let open = self.replica.read(|state| state.executions().values().next().cloned());
         let Some(open) = open else { return };
         let result = AttemptResult {
             execution: open.id,
@@ -135,8 +135,8 @@ impl Driver {
     }
 }
 
-fn run_workload(machine: Arc<LocalReplica>) {
-    let mut driver = Driver { machine, index: 0 };
+fn run_workload(replica: Arc<LocalReplica>) {
+    let mut driver = Driver { replica, index: 0 };
     let offers =
         WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
     let (node, incarnation) = WORKER;
@@ -158,11 +158,11 @@ fn run_workload(machine: Arc<LocalReplica>) {
 fn with_workload(storage: Arc<dyn Storage>, files: Arc<dyn Files>) -> Arc<LocalReplica> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     tokio::task::LocalSet::new().block_on(&runtime, async {
-        let machine = Arc::new(LocalReplica::default());
-        let projections = Projections::start(machine.clone(), storage, files).expect("empty");
-        run_workload(machine.clone());
+        let replica = Arc::new(LocalReplica::default());
+        let projections = Projections::start(replica.clone(), storage, files).expect("empty");
+        run_workload(replica.clone());
         projections.stop().await.expect("written");
-        machine
+        replica
     })
 }
 
@@ -170,7 +170,7 @@ fn with_workload(storage: Arc<dyn Storage>, files: Arc<dyn Files>) -> Arc<LocalR
 fn in_memory() -> (Arc<LocalReplica>, Archive, Arc<MemoryStorage>) {
     let storage = Arc::new(MemoryStorage::new());
     let files = Arc::new(MemoryFiles::default());
-    let machine = with_workload(storage.clone(), files.clone());
+    let replica = with_workload(storage.clone(), files.clone());
     let log = EventLog::open(files).expect("intact");
     for tenant in log.heads().into_keys() {
         let blocks = log.stored_blocks(tenant, 0, usize::MAX).expect("intact").into_iter();
@@ -178,7 +178,7 @@ fn in_memory() -> (Arc<LocalReplica>, Archive, Arc<MemoryStorage>) {
             .write(blocks.map(|(first, block)| put_block(tenant, first, block)).collect())
             .expect("memory");
     }
-    (machine, at_rest(&storage).expect("readable"), storage)
+    (replica, at_rest(&storage).expect("readable"), storage)
 }
 
 fn at_rest(storage: &Arc<MemoryStorage>) -> Result<Archive, AuditError> {
@@ -200,10 +200,9 @@ fn exported(node: &Archive, options: &ExportOptions) -> Vec<Value> {
 
 #[test]
 fn an_export_contains_every_event_once_in_log_order() {
-    let (machine, node, _) = in_memory();
+    let (replica, node, _) = in_memory();
     let events = exported(&node, &everything());
-    let expected: u64 =
-        machine.read(|replica| replica.tenants().iter().map(|tenant| tenant.head.sequence).sum());
+    let expected: u64 = replica.read(|state| state.tenants().iter().map(|tenant| tenant.head.sequence).sum());
     assert_eq!(events.len() as u64, expected);
     assert!(events.is_sorted_by_key(|event| event["log_index"].as_u64()));
     let first = events.iter().find(|event| event["type"] == "TaskCreated").expect("created");
@@ -290,15 +289,15 @@ fn csv_quotes_what_must_be_quoted() {
 
 #[test]
 fn an_intact_log_verifies_and_reports_its_heads() {
-    let (machine, node, _) = in_memory();
+    let (replica, node, _) = in_memory();
     let mut result = (0, 0);
     let verified = verify(&node, None, &mut |done, total| result = (done, total)).expect("intact");
     assert_eq!(result.0, result.1);
-    let heads = machine.read(|replica| replica.tenants().to_vec());
+    let heads = replica.read(|state| state.tenants().to_vec());
     for (verified, tenant) in verified.tenants.iter().zip(heads) {
         assert_eq!((verified.name.as_str(), verified.head), (&*tenant.name, tenant.head));
     }
-    assert_eq!(verified.log_index, machine.applied());
+    assert_eq!(verified.log_index, replica.applied());
 }
 
 /// Changes a tenant's only block.
@@ -384,7 +383,7 @@ fn an_interrupted_write_is_not_a_truncation_after_later_checkpoints() {
 
 #[test]
 fn events_of_an_interrupted_write_are_excluded_without_an_error() {
-    let (machine, archive, storage) = in_memory();
+    let (replica, archive, storage) = in_memory();
     let cut = truncate_hash_chain(&archive, &storage);
     // The read models had reached nothing yet.
     let rows = dump(&*storage, Tree::Checkpoints).expect("memory");
@@ -393,7 +392,7 @@ fn events_of_an_interrupted_write_are_excluded_without_an_error() {
     storage.write(vec![Write { tree: Tree::Checkpoints, key, value: Some(marker) }]).expect("memory");
     let archive = at_rest(&storage).expect("readable");
     let verified = verify(&archive, None, &mut |_, _| {}).expect("nothing is lost");
-    assert!((1..machine.applied()).contains(&verified.log_index), "{verified:?}");
+    assert!((1..replica.applied()).contains(&verified.log_index), "{verified:?}");
     let globex = verified.tenants.iter().find(|tenant| tenant.name == "globex").expect("it exists");
     assert!((1..cut).contains(&globex.head.sequence), "{verified:?}");
     assert_eq!(exported(&archive, &everything()).len() as u64, verified.events);
@@ -401,13 +400,13 @@ fn events_of_an_interrupted_write_are_excluded_without_an_error() {
 
 /// Blocks as fetched from a node, with the heads from the node's state.
 fn fetched(
-    machine: &LocalReplica,
+    replica: &LocalReplica,
     storage: Arc<MemoryStorage>,
     tenants: &[u32],
     state: Option<Hash>,
 ) -> Archive {
-    let chains: Vec<KnownChain> = machine.read(|replica| {
-        let known = replica.tenants().iter().zip(0..).filter(|(_, number)| tenants.contains(number));
+    let chains: Vec<KnownChain> = replica.read(|cluster_state| {
+        let known = cluster_state.tenants().iter().zip(0..).filter(|(_, number)| tenants.contains(number));
         known
             .map(|(tenant, number)| KnownChain {
                 tenant: TenantId(number),
@@ -423,35 +422,35 @@ fn fetched(
 
 #[test]
 fn fetched_blocks_are_verified_and_replayed_as_a_directory_is() {
-    let (machine, archive, storage) = in_memory();
-    let whole = fetched(&machine, storage.clone(), &[0, 1, 2], Some(machine.read(ClusterState::state_hash)));
+    let (replica, archive, storage) = in_memory();
+    let whole = fetched(&replica, storage.clone(), &[0, 1, 2], Some(replica.read(ClusterState::state_hash)));
     let summary = |archive: &Archive| {
         let replayed = replay(archive, &ReplayOptions::default(), &mut Vec::new(), &mut |_, _| {});
         (verify(archive, None, &mut |_, _| {}).expect("intact"), replayed.expect("intact").to_json())
     };
     assert_eq!(summary(&whole), summary(&archive));
-    let other = fetched(&machine, storage.clone(), &[0, 1, 2], Some(Hash::of(b"another state")));
+    let other = fetched(&replica, storage.clone(), &[0, 1, 2], Some(Hash::of(b"another state")));
     let refused =
         replay(&other, &ReplayOptions::default(), &mut Vec::new(), &mut |_, _| {}).expect_err("differs");
     assert!(matches!(refused, AuditError::OtherState { .. }), "{refused}");
-    let one = fetched(&machine, storage.clone(), &[1], None);
+    let one = fetched(&replica, storage.clone(), &[1], None);
     assert_eq!(verify(&one, None, &mut |_, _| {}).expect("intact").tenants.len(), 1);
     let refused =
         replay(&one, &ReplayOptions::default(), &mut Vec::new(), &mut |_, _| {}).expect_err("one tenant");
     assert!(matches!(refused, AuditError::Partial), "{refused}");
     let cut = truncate_hash_chain(&archive, &storage);
-    let error = verify(&fetched(&machine, storage, &[2], None), None, &mut |_, _| {}).expect_err("cut off");
+    let error = verify(&fetched(&replica, storage, &[2], None), None, &mut |_, _| {}).expect_err("cut off");
     let AuditError::Broken { fault, .. } = &error else { panic!("{error}") };
     assert_eq!((fault.sequence, &fault.kind), (cut, &HashChainErrorKind::Missing));
 }
 
 #[test]
 fn a_replay_matches_the_replica_hash_and_reports_a_task() {
-    let (machine, node, _) = in_memory();
+    let (replica, node, _) = in_memory();
     let mut out = Vec::new();
     let options = ReplayOptions { task: Some(TaskId(2)), ..ReplayOptions::default() };
     let replayed = replay(&node, &options, &mut out, &mut |_, _| {}).expect("intact");
-    assert_eq!(replayed.state_hash, machine.read(ClusterState::state_hash));
+    assert_eq!(replayed.state_hash, replica.read(ClusterState::state_hash));
     let report = replayed.to_json();
     assert_eq!(report["task"]["state"], "paused");
     assert_eq!(report["task"]["name"], "nightly, \"quoted\" 2");
@@ -497,13 +496,13 @@ fn a_stopped_nodes_directory_is_read_and_a_running_nodes_is_not() {
     assert!(matches!(Archive::open(data), Err(AuditError::NoData { .. })));
     let options = StorageOptions { cache_bytes: 8 * 1024 * 1024, ..StorageOptions::default() };
     let storage = SledStorage::open(&data.join("store"), &options).expect("opens");
-    let machine = with_workload(Arc::new(storage), Arc::new(DiskFiles::below(data)));
+    let replica = with_workload(Arc::new(storage), Arc::new(DiskFiles::below(data)));
     let held = lock(data);
     assert!(matches!(Archive::open(data), Err(AuditError::Running { .. })));
     held.unlock().expect("unlocked");
     let node = Archive::open(data).expect("not locked");
     assert_eq!(node.tenants().map(|(_, name)| name).collect::<Vec<_>>(), ["$cluster", "acme", "globex"]);
     let verified = verify(&node, None, &mut |_, _| {}).expect("intact");
-    assert_eq!(verified.log_index, machine.applied());
+    assert_eq!(verified.log_index, replica.applied());
     assert!(matches!(Archive::open(data), Err(AuditError::Running { .. })), "it is locked while it is read");
 }

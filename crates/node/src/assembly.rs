@@ -68,7 +68,7 @@ pub struct NodeDependencies {
     /// The node id.
     pub node: NodeId,
     /// The replicated state, still empty, so a subscriber added before the start misses nothing.
-    pub machine: Arc<LocalReplica>,
+    pub replica: Arc<LocalReplica>,
     /// Raft options.
     pub raft: Options,
     /// Raft storage.
@@ -178,7 +178,7 @@ pub struct Node {
     /// The node id.
     pub id: NodeId,
     /// The replicated state.
-    pub machine: Arc<LocalReplica>,
+    pub replica: Arc<LocalReplica>,
     /// The replicated log.
     pub group: Group,
     /// The actors' interface to the log.
@@ -213,7 +213,7 @@ impl Node {
     pub async fn start(dependencies: NodeDependencies) -> Result<Self, AssemblyError> {
         let NodeDependencies {
             node,
-            machine,
+            replica,
             raft,
             disk,
             transport,
@@ -226,11 +226,11 @@ impl Node {
             environment,
         } = dependencies;
         let has_quarantine = files.has_quarantine();
-        let projections = Projections::start(machine.clone(), storage, files)?;
+        let projections = Projections::start(replica.clone(), storage, files)?;
         let spawner = LogSpawner(log_runtime);
         let history_guard = HistoryGuard {
             node,
-            machine: machine.clone(),
+            replica: replica.clone(),
             projections: projections.clone(),
             transport: transport.clone(),
             clock: environment.clock.clone(),
@@ -239,18 +239,18 @@ impl Node {
         let starting = Group::start(raft, disk, state_machine, transport.clone());
         let group = spawner.start(starting).await.map_err(|_| AssemblyError::Runtime)??;
         if has_quarantine {
-            check_ends(&group, &machine, &projections).await?;
+            check_ends(&group, &replica, &projections).await?;
         }
         if let Some(simulate_past) = simulated_past
             && group.pristine().await
             && let Some(past) = simulate_past(Arc::new(OutputCapture(projections.output().clone()))).await
-            && let Err(error) = simulated_past::commit(past, &machine, &group, &*transport, &formation).await
+            && let Err(error) = simulated_past::commit(past, &replica, &group, &*transport, &formation).await
         {
             tracing::error!(error, "the node's history is incomplete");
         }
         projections.fetch_from(Arc::new(PeerHistory::new(node, group.clone(), transport.clone())));
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
-        spawner.start(follow_once_current(machine.clone(), group.leadership(), leadership_sender));
+        spawner.start(follow_once_current(replica.clone(), group.leadership(), leadership_sender));
         let (role_sender, raft_role) = watch::channel(Leadership::default());
         spawner.start(follow_leadership(group.leadership(), role_sender));
         let clock = environment.clock.clone();
@@ -258,14 +258,14 @@ impl Node {
         let removal = Removal::default();
         let log = GroupLog::new(
             group.clone(),
-            machine.clone(),
+            replica.clone(),
             leadership.clone(),
             clock.clone(),
             observer,
             removal.clone(),
         );
         let log = Arc::new(log);
-        let divergence = DivergenceDetector::new(machine.clone());
+        let divergence = DivergenceDetector::new(replica.clone());
         let leader = LeaderFinder::new(
             node,
             transport.clone(),
@@ -277,9 +277,9 @@ impl Node {
         let clocks = ClockWatch::new(node, environment.clock.clone());
         let core = Core {
             formation: formation.clone(),
-            queues: QueueWatch::start(&machine),
+            queues: QueueWatch::start(&replica),
             node,
-            machine,
+            replica,
             group,
             log,
             leader,
@@ -351,7 +351,7 @@ impl Node {
 struct Core {
     formation: Formation,
     node: NodeId,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     group: Group,
     log: Arc<GroupLog>,
     leader: LeaderFinder,
@@ -372,7 +372,7 @@ impl Core {
         let NodeEnvironment { clock, observer, callbacks, disk_space, .. } = environment;
         let router = TaskRouter::start(TaskRouterDependencies {
             log: self.log.clone(),
-            machine: self.machine.clone(),
+            replica: self.replica.clone(),
             clock: clock.clone(),
             clocks: self.clocks.clone(),
             disk_space: disk_space.clone(),
@@ -382,7 +382,7 @@ impl Core {
         router.pair_leases_from(self.queues.clone());
         let leases = Leases::start(LeasesDependencies {
             log: self.log.clone(),
-            machine: self.machine.clone(),
+            replica: self.replica.clone(),
             clock: clock.clone(),
             clocks: self.clocks.clone(),
             lease,
@@ -394,7 +394,7 @@ impl Core {
             projections: self.projections.clone(),
             group: self.group.clone(),
             clock: clock.clone(),
-            machine: self.machine.clone(),
+            replica: self.replica.clone(),
             callbacks: callbacks.clone(),
             disk_space: disk_space.clone(),
             vault: environment.vault.clone(),
@@ -416,7 +416,7 @@ impl Core {
         concurrency::spawn_local(formats.clone().run());
         let Self {
             node: id,
-            machine,
+            replica,
             group,
             log,
             leader,
@@ -438,7 +438,7 @@ impl Core {
         };
         let wheel = WheelHandle::start(WheelDependencies {
             log: log.clone(),
-            machine: machine.clone(),
+            replica: replica.clone(),
             clock: clock.clone(),
             clocks: clocks.clone(),
             disk_space,
@@ -452,10 +452,10 @@ impl Core {
             offers,
             leader: Arc::new(WorkerGate {
                 leader: Arc::new(leader.clone()),
-                machine: machine.clone(),
+                replica: replica.clone(),
                 recovery: group.recovery(),
             }),
-            machine: machine.clone(),
+            replica: replica.clone(),
             clock,
             entropy,
             executors: Arc::new(service.start_service().guard(executors)),
@@ -475,7 +475,7 @@ impl Core {
         concurrency::spawn_local(advance_while_leading(service.clone(), leadership.clone()));
         Ok(Node {
             id,
-            machine,
+            replica,
             group,
             log,
             leader,
@@ -520,7 +520,7 @@ impl Core {
             newest,
             group: self.group.clone(),
             transport: self.transport.clone(),
-            machine: self.machine.clone(),
+            replica: self.replica.clone(),
             clocks: self.clocks.clone(),
             leadership: self.raft_role.clone(),
         }
@@ -530,7 +530,7 @@ impl Core {
         let files = LocalFiles {
             output: self.projections.output().clone(),
             artifacts: environment.artifacts.clone(),
-            machine: self.machine.clone(),
+            replica: self.replica.clone(),
             disk_space: environment.disk_space.clone(),
             writing: tokio::sync::Mutex::default(),
         };
@@ -546,7 +546,7 @@ impl Core {
     fn service(&self, environment: &NodeEnvironment, peers: &PeerRpcHandler) -> Service {
         Service::new(ServiceDependencies {
             name: self.transport.local().cluster.as_str().into(),
-            machine: self.machine.clone(),
+            replica: self.replica.clone(),
             queues: self.queues.clone(),
             pool: environment.pool,
             log: self.log.clone(),

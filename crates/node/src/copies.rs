@@ -22,7 +22,7 @@ const ATTEMPTS_PER_READ: usize = 128;
 pub(crate) struct LocalFiles {
     pub(crate) output: Arc<CapturedOutput>,
     pub(crate) artifacts: Option<Arc<dyn ArtifactStore>>,
-    pub(crate) machine: Arc<LocalReplica>,
+    pub(crate) replica: Arc<LocalReplica>,
     pub(crate) disk_space: Arc<DiskSpaceWatch>,
     /// Two writers of the same artifacts would remove each other's files.
     pub(crate) writing: tokio::sync::Mutex<()>,
@@ -98,7 +98,7 @@ impl LocalFiles {
 
     /// A copy that arrived after the erasure of its tenant would stay until it expires.
     fn is_erased(&self, key: ArtifactKey) -> bool {
-        self.machine.read(|state| {
+        self.replica.read(|state| {
             let deletion = state.deletions().get(&key.tenant);
             deletion.is_some_and(|deletion| key.token <= state.token_at(key.tenant, deletion.sequence))
         })

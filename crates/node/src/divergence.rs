@@ -28,21 +28,21 @@ pub(crate) struct ReportedHead {
 /// Supplies this node's hash chain heads, and records a reported mismatch.
 #[derive(Clone)]
 pub(crate) struct DivergenceDetector {
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     turn: Arc<AtomicUsize>,
     diverged: watch::Sender<Option<ReportedHead>>,
 }
 
 impl DivergenceDetector {
-    pub(crate) fn new(machine: Arc<LocalReplica>) -> Self {
-        Self { machine, turn: Arc::default(), diverged: watch::Sender::new(None) }
+    pub(crate) fn new(replica: Arc<LocalReplica>) -> Self {
+        Self { replica, turn: Arc::default(), diverged: watch::Sender::new(None) }
     }
 
     /// The heads of the cluster's own hash chain and of one tenant's, in rotation.
     pub(crate) fn evidence(&self) -> Vec<ReportedHead> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        self.machine.read(|replica| {
-            let tenants = replica.tenants();
+        self.replica.read(|state| {
+            let tenants = state.tenants();
             let chosen = 1 + turn.checked_rem(tenants.len() - 1).unwrap_or(0);
             (0..)
                 .zip(tenants)

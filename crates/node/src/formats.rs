@@ -70,7 +70,7 @@ pub(crate) struct FormatNegotiator {
     pub(crate) newest: u8,
     pub(crate) group: Group,
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) machine: Arc<LocalReplica>,
+    pub(crate) replica: Arc<LocalReplica>,
     pub(crate) clocks: Arc<ClockWatch>,
     /// The Raft role, whatever the format is.
     pub(crate) leadership: watch::Receiver<Leadership>,
@@ -80,7 +80,7 @@ impl FormatNegotiator {
     /// While this node leads, adopts the newest version that every member can read.
     pub(crate) async fn run(mut self) {
         while self.leadership.wait_for(|now| now.leading).await.is_ok() {
-            let adopted = self.machine.read(ClusterState::format);
+            let adopted = self.replica.read(ClusterState::format);
             if adopted >= self.newest {
                 // Another leader may support a newer version. This node has nothing to do until leadership
                 // changes.
@@ -105,11 +105,11 @@ impl FormatNegotiator {
 
     /// Resolves when the version that every member can read is adopted, or at once if a member does not respond.
     pub(crate) async fn adopted(self) {
-        let mut applied = self.machine.watch_applied();
-        if self.machine.read(ClusterState::format) < self.newest
+        let mut applied = self.replica.watch_applied();
+        if self.replica.read(ClusterState::format) < self.newest
             && let Survey::Complete { common } = self.survey().await
         {
-            while self.machine.read(ClusterState::format) < common && applied.changed().await.is_ok() {}
+            while self.replica.read(ClusterState::format) < common && applied.changed().await.is_ok() {}
         }
     }
 
@@ -128,7 +128,7 @@ impl FormatNegotiator {
 
     /// Proposes a version, and returns the time until the next survey.
     async fn adopt(&self, version: u8) -> Duration {
-        let Ok(stamp) = self.clocks.stamp(self.machine.read(ClusterState::log_time)) else {
+        let Ok(stamp) = self.clocks.stamp(self.replica.read(ClusterState::log_time)) else {
             return PROPOSAL_RETRY_DELAY;
         };
         let request = Request::AdoptFormat { version, since: Since };

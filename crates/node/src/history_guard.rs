@@ -68,7 +68,7 @@ enum Blocker {
 #[derive(Clone)]
 pub(crate) struct HistoryGuard {
     pub(crate) node: NodeId,
-    pub(crate) machine: Arc<LocalReplica>,
+    pub(crate) replica: Arc<LocalReplica>,
     pub(crate) projections: Projections,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -91,7 +91,7 @@ impl HistoryGuard {
     /// # Errors
     /// The reason why it cannot vote yet.
     pub(crate) async fn may_vote(self, node: u64, others: BTreeSet<u64>) -> Result<(), String> {
-        let now = self.machine.applied();
+        let now = self.replica.applied();
         self.poll_until_clear(|| self.check_promotion(node, &others, now).boxed()).await
     }
 
@@ -123,7 +123,7 @@ impl HistoryGuard {
     /// # Errors
     /// The reason why it cannot be removed.
     pub(crate) async fn may_leave(self, node: u64, others: BTreeSet<u64>) -> Result<(), String> {
-        let now = self.machine.applied();
+        let now = self.replica.applied();
         self.poll_until_clear(|| self.check_removal(node, &others, now).boxed()).await
     }
 
@@ -243,13 +243,13 @@ mod tests {
                 transport.register(weak);
                 listening.push((transport, service));
             }
-            let machine = Arc::<LocalReplica>::default();
+            let replica = Arc::<LocalReplica>::default();
             let storage = Arc::new(MemoryStorage::default());
             let guard = HistoryGuard {
                 node: NodeId(1),
-                projections: Projections::start(machine.clone(), storage, Arc::new(MemoryFiles::default()))
+                projections: Projections::start(replica.clone(), storage, Arc::new(MemoryFiles::default()))
                     .expect("an empty storage"),
-                machine,
+                replica,
                 transport: Arc::new(here),
                 clock: Arc::new(FastClock(AtomicU64::new(0))),
             };

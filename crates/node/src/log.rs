@@ -30,7 +30,7 @@ const NO_LEADER: SubmitError = SubmitError::NotLeader { leader: None };
 /// The log of this node.
 pub struct GroupLog {
     group: Group,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     leadership: watch::Receiver<Leadership>,
     clock: Arc<dyn Clock>,
     observer: Arc<dyn Observer>,
@@ -41,13 +41,13 @@ impl GroupLog {
     /// Wraps a group. [`follow_leadership`] updates `leadership`, and `observer` receives commit latencies.
     pub(crate) fn new(
         group: Group,
-        machine: Arc<LocalReplica>,
+        replica: Arc<LocalReplica>,
         leadership: watch::Receiver<Leadership>,
         clock: Arc<dyn Clock>,
         observer: Arc<dyn Observer>,
         removal: Removal,
     ) -> Self {
-        Self { group, machine, leadership, clock, observer, removal }
+        Self { group, replica, leadership, clock, observer, removal }
     }
 }
 
@@ -81,14 +81,14 @@ pub(crate) async fn follow_leadership(
 
 /// Passes on the leadership from the moment at which the state is no longer outdated, until the group stops.
 pub(crate) async fn follow_once_current(
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     mut raft_leadership: watch::Receiver<escapement_raft::Leadership>,
     sender: watch::Sender<Leadership>,
 ) {
     let stopped = async { while raft_leadership.changed().await.is_ok() {} };
     tokio::select! {
         biased;
-        () = machine.until_current() => {}
+        () = replica.until_current() => {}
         () = stopped => return,
     }
     follow_leadership(raft_leadership, sender).await;
@@ -99,14 +99,14 @@ impl Log for GroupLog {
         let group = self.group.clone();
         let clock = self.clock.clone();
         let observer = self.observer.clone();
-        let machine = self.machine.clone();
+        let replica = self.replica.clone();
         Box::pin(async move {
-            if machine.is_outdated() {
+            if replica.is_outdated() {
                 return Err(NO_LEADER);
             }
             // Raft would commit a larger command, which no replica decodes.
             check_size(&command, escapement_domain::tenants::shard::COMMAND_BYTES_MAX)?;
-            await_format(&machine, version_of(&command)).await?;
+            await_format(&replica, version_of(&command)).await?;
             let since = clock.monotonic();
             let committed = match version_of(&command) {
                 // The move of a tenant copies events, which can be larger than the commands that caused them.
@@ -128,7 +128,7 @@ impl Log for GroupLog {
 
     fn read_barrier(&self) -> BoxFuture<'static, Result<u64, SubmitError>> {
         let group = self.group.clone();
-        let machine = self.machine.clone();
+        let replica = self.replica.clone();
         let removal = self.removal.clone();
         let is_leading = self.leadership.borrow().leading;
         Box::pin(async move {
@@ -138,22 +138,22 @@ impl Log for GroupLog {
                 () = removal.known(), if !is_leading => return Err(NOT_MEMBER),
                 passed = group.read_barrier() => passed.map_err(map_read_error)?,
             };
-            if machine.is_outdated() {
+            if replica.is_outdated() {
                 return Err(NO_LEADER);
             }
             // The group has applied everything up to the barrier. Raft's internal entries never reach the
             // state machine.
-            Ok(machine.applied())
+            Ok(replica.applied())
         })
     }
 
     fn read_index(&self) -> BoxFuture<'static, Result<u64, SubmitError>> {
         let group = self.group.clone();
-        let machine = self.machine.clone();
+        let replica = self.replica.clone();
         Box::pin(async move {
             let index = group.read_index().await.map_err(map_read_error)?;
             // As above, the last entry may be an internal one.
-            Ok(if *group.applied().borrow() >= index { machine.applied() } else { index })
+            Ok(if *group.applied().borrow() >= index { replica.applied() } else { index })
         })
     }
 }
@@ -167,12 +167,12 @@ fn map_read_error(error: ReadError) -> SubmitError {
 }
 
 /// Waits until every member can read a format version. A newly formed or upgraded cluster adopts it quickly.
-async fn await_format(machine: &LocalReplica, version: u8) -> Result<(), SubmitError> {
-    let adopted = || machine.read(ClusterState::format);
+async fn await_format(replica: &LocalReplica, version: u8) -> Result<(), SubmitError> {
+    let adopted = || replica.read(ClusterState::format);
     if version <= adopted() {
         return Ok(());
     }
-    let mut applied = machine.watch_applied();
+    let mut applied = replica.watch_applied();
     let read_by_all = async {
         while version > adopted() {
             applied.changed().await.map_err(|_| ())?;

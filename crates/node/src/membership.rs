@@ -307,7 +307,7 @@ impl Cluster for NodeCluster {
             let query = status.nodes.iter().map(|other| {
                 // `add-node` compares the history on a learner's disk with the leader's, so both sync theirs.
                 let is_compared = has_learner && (!other.voter || Some(other.id) == status.leader);
-                let wanted = if is_compared { history_guard.machine.applied() } else { 0 };
+                let wanted = if is_compared { history_guard.replica.applied() } else { 0 };
                 let zone_data = join(
                     zone_data(&**transport, node, other.id),
                     zone_data_from(&**transport, node, other.id),

@@ -68,7 +68,7 @@ pub(crate) struct PeerRpcHandler {
     pub(crate) projections: Projections,
     pub(crate) group: Group,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) machine: Arc<LocalReplica>,
+    pub(crate) replica: Arc<LocalReplica>,
     pub(crate) callbacks: Callbacks,
     pub(crate) disk_space: Arc<DiskSpaceWatch>,
     pub(crate) vault: Vault,
@@ -99,7 +99,7 @@ impl PeerService for PeerRpcHandler {
         let group = self.group.clone();
         let newest_format = self.newest_format;
         let clock = self.clock.clone();
-        let machine = self.machine.clone();
+        let replica = self.replica.clone();
         let callbacks = self.callbacks.clone();
         let disk_space = self.disk_space.clone();
         let vault = self.vault.clone();
@@ -140,7 +140,7 @@ impl PeerService for PeerRpcHandler {
                 }
                 PeerRequest::Callback { execution, token, message } => Reply::Callback {
                     response: callbacks.handle_callback(execution, token, message),
-                    applied: machine.applied(),
+                    applied: replica.applied(),
                 },
                 PeerRequest::History { wanted } => Reply::History(HistoryStatus::here(&projections, wanted)),
                 PeerRequest::Damage { since } => Reply::Damage { warnings: projections.warnings(), since },

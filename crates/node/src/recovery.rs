@@ -20,7 +20,7 @@ use super::repairs::{FileKind, Repair, Repairs};
 /// attempts.
 pub(crate) struct WorkerGate {
     pub(crate) leader: Arc<dyn Leader>,
-    pub(crate) machine: Arc<LocalReplica>,
+    pub(crate) replica: Arc<LocalReplica>,
     pub(crate) recovery: watch::Receiver<Option<Recovery>>,
 }
 
@@ -37,9 +37,9 @@ impl Leader for WorkerGate {
         if self.recovery.borrow().is_some() {
             return Box::pin(ready(Err(SubmitError::NotLeader { leader: None })));
         }
-        let (renewed, machine) = (self.leader.renew(renewal), self.machine.clone());
+        let (renewed, replica) = (self.leader.renew(renewal), self.replica.clone());
         // A leader that renews leases has already checked the state.
-        Box::pin(async move { renewed.await.inspect(|_| machine.release()) })
+        Box::pin(async move { renewed.await.inspect(|_| replica.release()) })
     }
 
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'static, Result<HeartbeatResponse, SubmitError>> {

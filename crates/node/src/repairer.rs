@@ -60,11 +60,11 @@ fn refusal(damaged: &[DamagedFile]) -> String {
 /// Refuses to start a node without peers whose event log lacks events that the Raft log no longer holds.
 pub(crate) async fn check_ends(
     group: &Group,
-    machine: &LocalReplica,
+    replica: &LocalReplica,
     projections: &Projections,
 ) -> Result<(), AssemblyError> {
     for _ in 0..MEMBERS_POLLS {
-        if machine.applied() == 0 || !group.status().members.is_empty() {
+        if replica.applied() == 0 || !group.status().members.is_empty() {
             break;
         }
         sleep(MEMBERS_INTERVAL).await;

@@ -20,7 +20,7 @@ pub type SimulatedPast =
 /// Forms the group, and commits the leader's journal.
 pub(crate) async fn commit(
     mut leader: VirtualLeader,
-    machine: &LocalReplica,
+    replica: &LocalReplica,
     group: &Group,
     transport: &dyn Transport,
     formation: &Formation,
@@ -33,7 +33,7 @@ pub(crate) async fn commit(
         try_join_all(proposals).await.map_err(|error| error.to_string())?;
     }
     let expected = leader.replica().head(TenantId(1)).sequence;
-    match machine.read(|replica| replica.head(TenantId(1)).sequence) {
+    match replica.read(|state| state.head(TenantId(1)).sequence) {
         recorded if recorded == expected => Ok(()),
         recorded => Err(format!("it has {recorded} events instead of {expected}")),
     }

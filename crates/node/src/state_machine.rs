@@ -19,11 +19,11 @@ pub(crate) struct StateMachine(pub(crate) HistoryGuard);
 
 impl Replicated for StateMachine {
     fn apply(&self, entry: &CommittedEntry<'_>) -> Result<Vec<Bytes>, ApplyError> {
-        self.0.machine.apply(entry.index, entry.commands).map_err(ApplyError::new)
+        self.0.replica.apply(entry.index, entry.commands).map_err(ApplyError::new)
     }
 
     fn membership_changed(&self, index: u64, _: &BTreeMap<NodeId, Member>, _: &BTreeSet<NodeId>) {
-        self.0.machine.advance(index);
+        self.0.replica.advance(index);
     }
 
     fn ready(&self) -> BoxFuture<'static, ()> {
@@ -31,19 +31,19 @@ impl Replicated for StateMachine {
     }
 
     fn freeze(&self) -> Box<dyn Frozen> {
-        let (index, snapshot) = self.0.machine.freeze();
+        let (index, snapshot) = self.0.replica.freeze();
         Box::new(FrozenState { index, snapshot })
     }
 
     fn restore(&self, snapshot: &mut dyn Read) -> Result<(), RestoreError> {
         let mut index = [0_u8; 8];
         snapshot.read_exact(&mut index)?;
-        self.0.machine.restore(u64::from_be_bytes(index), snapshot).map_err(RestoreError::new)
+        self.0.replica.restore(u64::from_be_bytes(index), snapshot).map_err(RestoreError::new)
     }
 
     fn derived_synced(&self, index: u64) -> BoxFuture<'static, io::Result<()>> {
         // Raft's internal entries produce no records, so nothing is derived beyond the applied index.
-        self.0.projections.synced(index.min(self.0.machine.applied()))
+        self.0.projections.synced(index.min(self.0.replica.applied()))
     }
 
     fn last_derived(&self) -> u64 {

@@ -88,7 +88,7 @@ pub struct ServiceDependencies {
     /// The name of the cluster.
     pub name: Arc<str>,
     /// The replicated state.
-    pub machine: Arc<LocalReplica>,
+    pub replica: Arc<LocalReplica>,
     /// The workers that are waiting on this node for queued work.
     pub queues: QueueWatch,
     /// Runs the work that grows with a user's input.
@@ -246,7 +246,7 @@ impl Service {
         let has_registered =
             tokio::time::timeout(REGISTRATION_WAIT, is_starting.wait_for(|it| !it)).await.is_ok();
         // A shard registers nothing while it waits for the others, and they may reach it only once it is ready.
-        if has_registered || self.deps.machine.is_held() {
+        if has_registered || self.deps.replica.is_held() {
             Ok(())
         } else {
             Err("this node has not registered what it can run yet")

@@ -105,7 +105,7 @@ impl Entropy for Counting {
 }
 
 struct TestLog {
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     clock: Arc<TestClock>,
     index: AtomicU64,
     link: Arc<Mutex<LeaderLink>>,
@@ -115,12 +115,12 @@ struct TestLog {
 impl TestLog {
     fn append(&self, command: Vec<u8>) -> CommandResponse {
         let index = self.index.fetch_add(1, Ordering::SeqCst) + 1;
-        let responses = self.machine.apply(index, &[Bytes::from(command)]).expect("of this version");
-        while self.machine.read(|replica| replica.left_over()) {
+        let responses = self.replica.apply(index, &[Bytes::from(command)]).expect("of this version");
+        while self.replica.read(|state| state.left_over()) {
             let at = self.clock.now();
             let more = Command { stamp: at.into(), origin: Origin::Scheduler, request: Request::Continue };
             let index = self.index.fetch_add(1, Ordering::SeqCst) + 1;
-            self.machine.apply(index, &[Bytes::from(more.encode())]).expect("of this version");
+            self.replica.apply(index, &[Bytes::from(more.encode())]).expect("of this version");
         }
         CommandResponse::decode(&responses[0]).expect("a response")
     }
@@ -143,7 +143,7 @@ impl Log for TestLog {
                 self.clock.0.fetch_add(3_000, Ordering::SeqCst);
                 Err(SubmitError::NotLeader { leader: None })
             }
-            _ => Ok(self.machine.applied()),
+            _ => Ok(self.replica.applied()),
         };
         async move { response }.boxed()
     }
@@ -152,7 +152,7 @@ impl Log for TestLog {
 struct TestLeader {
     router: TaskRouter,
     log: Arc<TestLog>,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     link: Arc<Mutex<LeaderLink>>,
 }
 
@@ -186,8 +186,8 @@ impl Leader for TestLeader {
         &self,
         heartbeat: Heartbeat,
     ) -> BoxFuture<'static, Result<intent::HeartbeatResponse, SubmitError>> {
-        let result = self.machine.read(|replica| {
-            let Some(open) = replica.execution(heartbeat.execution) else {
+        let result = self.replica.read(|state| {
+            let Some(open) = state.execution(heartbeat.execution) else {
                 return intent::HeartbeatResponse::NoSuchExecution;
             };
             match open.grant() {
@@ -322,7 +322,7 @@ pub struct TestNode {
     /// The service under test.
     pub service: Service,
     /// Its replicated state.
-    pub machine: Arc<LocalReplica>,
+    pub replica: Arc<LocalReplica>,
     /// Its read models.
     pub projections: Projections,
     /// Its stand-in for the Raft group.
@@ -360,19 +360,19 @@ impl TestNode {
 
     /// Starts a node without a worker. Must be called in a `LocalSet`.
     pub fn start() -> Self {
-        let machine = Arc::new(LocalReplica::default());
+        let replica = Arc::new(LocalReplica::default());
         let clock = Arc::new(TestClock(AtomicI64::new(0)));
         let link = Arc::new(Mutex::new(LeaderLink::Open));
         let leads = Leadership { term: 1, leader: Some(NodeId(1)), leading: true };
         let log = Arc::new(TestLog {
-            machine: machine.clone(),
+            replica: replica.clone(),
             clock: clock.clone(),
             index: AtomicU64::new(0),
             link: link.clone(),
             leadership: watch::Sender::new(leads),
         });
         let projections = Projections::start(
-            machine.clone(),
+            replica.clone(),
             Arc::new(MemoryStorage::new()),
             Arc::new(MemoryFiles::default()),
         )
@@ -381,14 +381,14 @@ impl TestNode {
         clocks.count([NodeId(1)].into());
         let router = TaskRouter::start(TaskRouterDependencies {
             log: log.clone(),
-            machine: machine.clone(),
+            replica: replica.clone(),
             clock: clock.clone(),
             clocks,
             disk_space: DiskSpaceWatch::new(Arc::new(UnlimitedDisk), clock.clone(), None),
             observer: Arc::new(NoopObserver),
             idle: IDLE,
         });
-        let queues = QueueWatch::start(&machine);
+        let queues = QueueWatch::start(&replica);
         router.pair_leases_from(queues.clone());
         let cluster = Arc::<TestCluster>::default();
         let outputs = Arc::<TestOutputs>::default();
@@ -397,14 +397,14 @@ impl TestNode {
         let own_clock = Arc::new(OwnClock { leaders: clock.clone(), ahead: AtomicI64::new(0) });
         let service = Service::new(ServiceDependencies {
             name: "test".into(),
-            machine: machine.clone(),
+            replica: replica.clone(),
             queues,
             pool: Pool::Inline,
             log: log.clone(),
             leader: Arc::new(TestLeader {
                 router,
                 log: log.clone(),
-                machine: machine.clone(),
+                replica: replica.clone(),
                 link: link.clone(),
             }),
             clock: own_clock.clone(),
@@ -421,7 +421,7 @@ impl TestNode {
         let reports = AtomicU64::new(0);
         Self {
             service,
-            machine,
+            replica,
             projections,
             cluster,
             outputs,
@@ -473,8 +473,8 @@ impl TestNode {
 
     /// Fires a task's next occurrence.
     pub fn fire(&self, task: TaskId, next: Option<Timestamp>) {
-        let due = self.machine.read(|replica| {
-            let task = replica.tasks().iter().find(|other| other.id == task).expect("the task exists");
+        let due = self.replica.read(|state| {
+            let task = state.tasks().iter().find(|other| other.id == task).expect("the task exists");
             let due = task.next.expect("it is due");
             Due {
                 slot: task.slot,
@@ -492,11 +492,11 @@ impl TestNode {
     /// Settles everything that is due, as the scheduler would.
     pub fn settle(&self) {
         let now = self.service.now();
-        let plans: Vec<_> = self.machine.read(|replica| {
-            let ended = replica.enforced_calendars().filter(|(.., state)| state.until <= now);
+        let plans: Vec<_> = self.replica.read(|cluster_state| {
+            let ended = cluster_state.enforced_calendars().filter(|(.., state)| state.until <= now);
             ended
                 .filter_map(|(tenant, name, _)| {
-                    let stored = replica.calendars().get(tenant, name)?;
+                    let stored = cluster_state.calendars().get(tenant, name)?;
                     let state = stored.calendar.state_at(now);
                     Some(StartRequest::PlanCalendar {
                         tenant,
@@ -512,22 +512,22 @@ impl TestNode {
         }
 
         for _ in 0..ROUNDS {
-            while self.machine.read(ClusterState::has_date_questions) {
-                self.scheduler(DateRequest::Plan(self.machine.read(ClusterState::date_plans)).into());
+            while self.replica.read(ClusterState::has_date_questions) {
+                self.scheduler(DateRequest::Plan(self.replica.read(ClusterState::date_plans)).into());
             }
 
             let mut due = Vec::new();
             let mut moved = Vec::new();
             let mut corrections = Vec::new();
-            self.machine.read(|replica| {
-                for task in replica.tasks().iter() {
+            self.replica.read(|cluster_state| {
+                for task in cluster_state.tasks().iter() {
                     let first =
                         task.next_moved().filter(|(to, _)| *to <= now && task.phase() == Phase::Active);
                     if let Some((_, at)) = first {
                         moved.push((task.slot, at));
                     } else {
-                        let revision = replica.revision(task);
-                        let timetable = timetable_of(task, replica);
+                        let revision = cluster_state.revision(task);
+                        let timetable = timetable_of(task, cluster_state);
                         corrections.extend(timetable.correction(task, revision));
                         due.extend(plan::due(task, revision, &timetable, now, Delay::Jittered, 100));
                     }
@@ -555,8 +555,8 @@ impl TestNode {
         outcome: AttemptOutcome,
         artifacts: Vec<Artifact>,
     ) {
-        let (tenant, token) = self.machine.read(|replica| {
-            let open = replica.execution(execution).expect("open");
+        let (tenant, token) = self.replica.read(|state| {
+            let open = state.execution(execution).expect("open");
             (open.tenant, open.grant().expect("running").token)
         });
         let at = self.clock.now();
@@ -587,8 +587,8 @@ impl TestNode {
 }
 
 /// A task's timetable.
-pub(crate) fn timetable_of(task: &Task, replica: &ClusterState) -> Timetable {
-    Timetable::of(task, replica.calendars().named_by(task)).expect("intact")
+pub(crate) fn timetable_of(task: &Task, state: &ClusterState) -> Timetable {
+    Timetable::of(task, state.calendars().named_by(task)).expect("intact")
 }
 
 /// A caller in a tenant.

@@ -122,7 +122,7 @@ async fn a_bulk_repeated_with_its_key_keeps_its_results_after_a_task_time_has_pa
     // Now its first task's time has passed too.
     let again = names(node.service.task_service().create_tasks(&ada, bulk(&[0, 1])).await.expect("tried"));
     assert_eq!(again, first);
-    assert_eq!(node.machine.read(|replica| replica.tasks().len()), 2);
+    assert_eq!(node.replica.read(|state| state.tasks().len()), 2);
 }
 
 /// The first try was delayed in a node. When it was sent, the time of the task that its retry rejects had not
@@ -149,7 +149,7 @@ async fn a_partly_rejected_bulk_is_not_created_again_by_a_delayed_earlier_try() 
         .execute(&ada, Intent::CreateTasks(vec![draft("n"), draft("m")]))
         .await
         .expect("the original response");
-    assert_eq!(node.machine.read(|replica| replica.tasks().len()), 1);
+    assert_eq!(node.replica.read(|state| state.tasks().len()), 1);
 }
 
 /// An editor whose requests share one idempotency key, with the fingerprint of `what`.
@@ -190,7 +190,7 @@ async fn a_rejected_bulk_is_not_created_by_a_delayed_earlier_try() {
     }
     let late = node.service.execute(&ada, Intent::Shared(Request::CommitStaged { bulk, parts: 1 })).await;
     assert!(matches!(late, Err(ServiceError::Invalid { .. })));
-    assert_eq!(node.machine.read(|replica| replica.tasks().len()), 0);
+    assert_eq!(node.replica.read(|state| state.tasks().len()), 0);
 }
 
 #[actix_web::test]

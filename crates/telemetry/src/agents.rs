@@ -29,9 +29,9 @@ impl AgentMetrics {
     }
 
     /// Sets the gauges from the replicated state.
-    pub fn sample(&self, replica: &ClusterState) {
+    pub fn sample(&self, state: &ClusterState) {
         let mut counts = [0; CONDITIONS.len()];
-        for (_, agent) in replica.agents().iter().filter(|((tenant, _), _)| *tenant != TenantId::CLUSTER) {
+        for (_, agent) in state.agents().iter().filter(|((tenant, _), _)| *tenant != TenantId::CLUSTER) {
             counts[condition_index(agent)] += 1;
         }
         self.set(counts);

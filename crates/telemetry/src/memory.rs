@@ -42,14 +42,14 @@ impl MemoryMetrics {
     }
 
     /// Sets the gauges from the replicated state.
-    pub fn sample(&self, replica: &ClusterState) {
-        for (kind, bytes) in replica.memory_usage(None).by_kind() {
+    pub fn sample(&self, state: &ClusterState) {
+        for (kind, bytes) in state.memory_usage(None).by_kind() {
             self.used.get_or_create(&KindLabels { kind }).set(bytes);
         }
-        let tenants = (0..).map(TenantId).take(replica.tenants().len());
-        self.largest.set(tenants.map(|tenant| replica.memory_usage(Some(tenant)).total()).max().unwrap_or(0));
+        let tenants = (0..).map(TenantId).take(state.tenants().len());
+        self.largest.set(tenants.map(|tenant| state.memory_usage(Some(tenant)).total()).max().unwrap_or(0));
 
-        let limits = replica.memory_limits();
+        let limits = state.memory_limits();
         self.limit.set(limits.cluster_bytes.unwrap_or(0));
         self.tenant_limit.set(limits.tenant_bytes.unwrap_or(0));
     }

@@ -28,9 +28,9 @@ impl MonitorMetrics {
     }
 
     /// Sets the gauges from the replicated state.
-    pub fn sample(&self, replica: &ClusterState) {
-        let tenants = (0..).map(TenantId).take(replica.tenants().len());
-        let monitors = tenants.flat_map(|tenant| replica.monitors().of(tenant, TaskId(0)));
+    pub fn sample(&self, state: &ClusterState) {
+        let tenants = (0..).map(TenantId).take(state.tenants().len());
+        let monitors = tenants.flat_map(|tenant| state.monitors().of(tenant, TaskId(0)));
         self.set(&monitors.map(|(_, monitor)| monitor.state).collect::<Vec<_>>());
     }
 

@@ -108,10 +108,10 @@ fn histories<'a>(logs: impl Iterator<Item = (usize, &'a Record)>) -> BTreeMap<Ta
     let mut histories: BTreeMap<TaskId, Vec<TaskVersionAt>> = BTreeMap::new();
     let mut replicas: BTreeMap<usize, ClusterState> = BTreeMap::new();
     for (cluster, record) in logs {
-        let replica = replicas.entry(cluster).or_default();
-        replica.evolve(record);
+        let state = replicas.entry(cluster).or_default();
+        state.evolve(record);
         let Some(task) = record.event.task().filter(|_| record.header.origin.is_none()) else { continue };
-        let held = replica.task(record.header.tenant, task);
+        let held = state.task(record.header.tenant, task);
         let now = held.map(|task| (task.version, task.phase()));
         let history = histories.entry(task).or_default();
         if history.last().map(|(_, held)| held) != Some(&now) {

@@ -122,7 +122,7 @@ pub(super) struct ProcessState {
 /// The parts of a node that the simulation inspects.
 #[derive(Clone)]
 pub(super) struct NodeHandles {
-    pub(super) machine: Arc<LocalReplica>,
+    pub(super) replica: Arc<LocalReplica>,
     pub(super) projections: Projections,
 }
 
@@ -246,12 +246,12 @@ impl Host {
     pub(super) fn start(&mut self, world: &Rc<World>) {
         let (inbox, calls) = mpsc::unbounded_channel();
         let inside = Rc::<RefCell<ProcessState>>::default();
-        let machine = Arc::<LocalReplica>::default();
-        world.listen_to(self.id, &machine);
+        let replica = Arc::<LocalReplica>::default();
+        world.listen_to(self.id, &replica);
         world.target.set_dying(self.id, false);
         let start = StartInputs {
             world: world.clone(),
-            machine,
+            replica,
             id: self.id,
             local: Local { cluster: world.name().into(), node: self.id.0, disk: self.disk },
             log: self.log.clone(),
@@ -285,7 +285,7 @@ impl Host {
 /// The inputs of a node's process.
 struct StartInputs {
     world: Rc<World>,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     id: NodeId,
     local: Local,
     log: MemoryDisk,
@@ -319,7 +319,7 @@ impl StartInputs {
         }
         NodeDependencies {
             node: self.id,
-            machine: self.machine,
+            replica: self.replica,
             lease: default_lease(self.options.election_max),
             simulated_past: None,
             raft: self.options,
@@ -363,7 +363,7 @@ async fn run(
     mut calls: mpsc::UnboundedReceiver<NodeRequest>,
     inside: Rc<RefCell<ProcessState>>,
 ) {
-    let machine = start.machine.clone();
+    let replica = start.replica.clone();
     let link = start.world.shard.as_ref().map(|shard| shard.link.clone());
     let node = match Node::start(start.parts()).await {
         Ok(node) => node,
@@ -375,7 +375,7 @@ async fn run(
     if let Some(link) = link {
         node.service.shard_service().connect(link);
     }
-    let ready = NodeHandles { machine, projections: node.projections.clone() };
+    let ready = NodeHandles { replica, projections: node.projections.clone() };
     inside.borrow_mut().ready = Some(ready);
     let ended = loop {
         tokio::select! {

@@ -373,8 +373,8 @@ impl World {
     }
 
     /// Records everything that a node applies, from its first entry on.
-    fn listen_to(self: &Rc<Self>, id: NodeId, machine: &Arc<LocalReplica>) {
-        let ((), mut applied) = machine.subscribe(|_, _| ());
+    fn listen_to(self: &Rc<Self>, id: NodeId, replica: &Arc<LocalReplica>) {
+        let ((), mut applied) = replica.subscribe(|_, _| ());
         let world = self.clone();
         tokio::task::spawn_local(async move {
             while let Some(applied) = applied.recv().await {
@@ -428,8 +428,8 @@ impl World {
         let last = {
             let hosts = self.hosts.borrow();
             let members = hosts.values().filter(|host| !host.retired).filter_map(Host::ready);
-            let ahead = members.max_by_key(|ready| ready.machine.applied());
-            ahead.map_or(folded, |ready| ready.machine.read(Clone::clone))
+            let ahead = members.max_by_key(|ready| ready.replica.applied());
+            ahead.map_or(folded, |ready| ready.replica.read(Clone::clone))
         };
         counts.entries = committed.len() as u64;
         Evidence {
@@ -500,13 +500,13 @@ mod tests {
             let machines: BTreeMap<NodeId, Weak<LocalReplica>> = {
                 let hosts = world.hosts.borrow();
                 let ready = hosts.values().filter_map(|host| Some((host.id, host.ready()?)));
-                ready.map(|(id, ready)| (id, Arc::downgrade(&ready.machine))).collect()
+                ready.map(|(id, ready)| (id, Arc::downgrade(&ready.replica))).collect()
             };
             assert!(machines.len() >= 3);
             machines.keys().for_each(|id| world.crash(*id, 0));
             world.pause(100).await;
-            for (id, machine) in machines {
-                assert_eq!(machine.strong_count(), 0, "node {id} leaked its state");
+            for (id, replica) in machines {
+                assert_eq!(replica.strong_count(), 0, "node {id} leaked its state");
             }
         };
         LocalSet::new().run_until(all).await;

@@ -150,15 +150,14 @@ impl World {
         let expected = ledger.state().state_hash();
         let mut wrong = Vec::new();
         for (id, ready) in self.members() {
-            let Some(NodeHandles { machine, .. }) = ready else { continue };
+            let Some(NodeHandles { replica, .. }) = ready else { continue };
             // A node that is behind or just ahead rightly has a different state.
-            let found = machine.read(|replica| {
-                (replica.tenants() == ledger.state().tenants()).then(|| replica.state_hash())
-            });
+            let found = replica
+                .read(|state| (state.tenants() == ledger.state().tenants()).then(|| state.state_hash()));
             if found.is_some_and(|found| found != expected) {
                 wrong.push(format!(
                     "node {id} has the expected hash chain heads at index {}, but a different state",
-                    machine.applied()
+                    replica.applied()
                 ));
             }
         }
@@ -238,7 +237,7 @@ impl World {
             .into_iter()
             .filter(|(_, ready)| {
                 !ready.as_ref().is_some_and(|ready| {
-                    ready.machine.applied() >= ledger.end() && ready.projections.complete()
+                    ready.replica.applied() >= ledger.end() && ready.projections.complete()
                 })
             })
             .map(|(id, _)| id.0)
@@ -468,9 +467,9 @@ impl World {
             }
         }
 
-        let machine = LocalReplica::default();
-        machine.replace(0, state);
-        Arc::new(machine)
+        let replica = LocalReplica::default();
+        replica.replace(0, state);
+        Arc::new(replica)
     }
 
     /// Rebuilds a copy of a node's read models from its event log.

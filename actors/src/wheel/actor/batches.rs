@@ -22,21 +22,17 @@ impl WheelActor {
     /// Gives the pool a piece for each tenant that has slow tasks to plan.
     pub(super) fn plan_in_pool(&mut self, ctx: &mut Context<Self>) {
         let Some(RunningWheel { upkeep, pooled, timetables, .. }) = &mut self.running_wheel else { return };
-        let WheelDependencies { machine, clock, pool, .. } = &self.dependencies;
+        let WheelDependencies { replica, clock, pool, .. } = &self.dependencies;
         let now = clock.now();
         if upkeep.business_days.next().is_some_and(|next| next <= now) {
-            machine.read(|replica| {
-                upkeep
-                    .business_days
-                    .step(replica, now)
-                    .into_iter()
-                    .for_each(|task| pooled.add_unchecked(task))
+            replica.read(|state| {
+                upkeep.business_days.step(state, now).into_iter().for_each(|task| pooled.add_unchecked(task))
             });
         }
 
         let epoch = self.epoch;
         while pooled.is_ready()
-            && let Some(piece) = machine.read(|replica| pooled.next_piece(replica, timetables))
+            && let Some(piece) = replica.read(|state| pooled.next_piece(state, timetables))
         {
             let pool = *pool;
             let clock = clock.clone();
@@ -61,7 +57,7 @@ impl RunningWheel {
     /// Returns the planned tasks to the timers, because their plans would be outdated when the disk has space again.
     pub(super) fn discard_plans(&mut self, dependencies: &WheelDependencies) {
         for Fire { slot, .. } in self.planned.drain(..) {
-            dependencies.machine.read(|replica| self.timers.release(slot, replica, Timestamp::MIN));
+            dependencies.replica.read(|replica| self.timers.release(slot, replica, Timestamp::MIN));
         }
     }
 
@@ -76,14 +72,14 @@ impl RunningWheel {
                 Some(_) => UNPLANNED_RETRY_DELAY,
                 None => PLAN_RETRY_DELAY,
             };
-            dependencies.machine.read(|replica| self.timers.release(slot, replica, now.plus(delay)));
+            dependencies.replica.read(|state| self.timers.release(slot, state, now.plus(delay)));
         }
         while batch.remaining_capacity() > 0
             && !self.catching_up.is_empty()
             && self.rate_limiter.take(monotonic)
         {
             let slot = self.catching_up.pop_front();
-            dependencies.machine.read(|replica| slot.map(|slot| self.plan(&mut batch, slot, replica, now)));
+            dependencies.replica.read(|state| slot.map(|slot| self.plan(&mut batch, slot, state, now)));
         }
         let mut more = true;
         while batch.remaining_capacity() > 0 && (more || !self.taken.is_empty()) {
@@ -91,15 +87,15 @@ impl RunningWheel {
                 more =
                     self.timers.take_tasks(now, PLAN_BATCH.min(batch.remaining_capacity()), &mut self.taken);
             }
-            dependencies.machine.read(|replica| {
+            dependencies.replica.read(|state| {
                 while batch.remaining_capacity() > 0
                     && let Some(slot) = self.taken.pop_front()
                 {
-                    let late = replica.tasks().get(slot).is_some_and(|task| catches_up(task, now));
+                    let late = state.tasks().get(slot).is_some_and(|task| catches_up(task, now));
                     if late && (!self.catching_up.is_empty() || !self.rate_limiter.take(monotonic)) {
                         self.catching_up.push_back(slot);
                     } else {
-                        self.plan(&mut batch, slot, replica, now);
+                        self.plan(&mut batch, slot, state, now);
                     }
                 }
             });
@@ -107,14 +103,14 @@ impl RunningWheel {
         batch
     }
 
-    fn plan(&mut self, batch: &mut Batch, slot: u32, replica: &ClusterState, now: Timestamp) {
-        match batch.plan(slot, replica, &mut self.timetables, now, Effort::Quick) {
+    fn plan(&mut self, batch: &mut Batch, slot: u32, state: &ClusterState, now: Timestamp) {
+        match batch.plan(slot, state, &mut self.timetables, now, Effort::Quick) {
             PlanOutcome::Due => {}
             PlanOutcome::Slow => {
-                replica.tasks().get(slot).into_iter().for_each(|task| self.pooled.add_due(task))
+                state.tasks().get(slot).into_iter().for_each(|task| self.pooled.add_due(task))
             }
-            PlanOutcome::NotDue => self.timers.release(slot, replica, now.plus(Span(1))),
-            PlanOutcome::Failed => self.timers.release(slot, replica, now.plus(PLAN_RETRY_DELAY)),
+            PlanOutcome::NotDue => self.timers.release(slot, state, now.plus(Span(1))),
+            PlanOutcome::Failed => self.timers.release(slot, state, now.plus(PLAN_RETRY_DELAY)),
         }
     }
 }

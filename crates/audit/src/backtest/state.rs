@@ -47,21 +47,21 @@ impl SchedulingState {
 
     /// `None` if the tenant has too many tasks.
     #[must_use]
-    pub fn of(replica: &ClusterState, tenant: TenantId, at: Timestamp) -> Option<Self> {
-        if replica.tasks_of(tenant, None).nth(Self::TASKS_MAX).is_some() {
+    pub fn of(state: &ClusterState, tenant: TenantId, at: Timestamp) -> Option<Self> {
+        if state.tasks_of(tenant, None).nth(Self::TASKS_MAX).is_some() {
             return None;
         }
-        let calendars = replica.calendars().of(tenant).map(|(name, _)| Subject::Calendar(name.clone()));
-        let limits = replica.queue().limits(tenant).map(|(limit, _)| Subject::Limit(limit.clone()));
+        let calendars = state.calendars().of(tenant).map(|(name, _)| Subject::Calendar(name.clone()));
+        let limits = state.queue().limits(tenant).map(|(limit, _)| Subject::Limit(limit.clone()));
         let subjects =
-            calendars.chain(limits).chain(replica.tasks_of(tenant, None).map(|task| Subject::Task(task.id)));
-        let hosts = replica
+            calendars.chain(limits).chain(state.tasks_of(tenant, None).map(|task| Subject::Task(task.id)));
+        let hosts = state
             .agents()
             .of(tenant)
-            .chain(replica.agents().of(TenantId::CLUSTER))
+            .chain(state.agents().of(TenantId::CLUSTER))
             .filter(|(_, it)| !it.is_revoked);
-        let workers = replica.workers().values().filter(|worker| worker.condition == Condition::Ready);
-        let own = replica.tenants().get(tenant.0 as usize)?;
+        let workers = state.workers().values().filter(|worker| worker.condition == Condition::Ready);
+        let own = state.tenants().get(tenant.0 as usize)?;
         Some(Self {
             tenant,
             name: own.name.clone(),
@@ -70,12 +70,12 @@ impl SchedulingState {
             start: 0,
             is_pruned: false,
             values: subjects
-                .filter_map(|subject| Some((subject.clone(), replica.saved(tenant, &subject)?)))
+                .filter_map(|subject| Some((subject.clone(), state.saved(tenant, &subject)?)))
                 .collect_tree(),
             node_programs: None,
             node_slots: workers.map(|worker| worker.slots).fold(0, u32::saturating_add),
             hosts: hosts.map(|(name, it)| (name.clone(), it.labels.clone(), it.report.clone())).collect(),
-            monitors: replica.monitors().of(tenant, TaskId(0)).map(|(task, _)| task).collect_tree(),
+            monitors: state.monitors().of(tenant, TaskId(0)).map(|(task, _)| task).collect_tree(),
         })
     }
 

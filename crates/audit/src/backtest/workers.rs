@@ -205,12 +205,12 @@ impl<'a> Workers<'a> {
         }
     }
 
-    pub(super) fn take(&mut self, record: &Record, replica: &ClusterState) {
+    pub(super) fn take(&mut self, record: &Record, state: &ClusterState) {
         let now = record.header.at;
         self.may_lease |= !matches!(record.event, Event::CommandAnswered { .. });
         match &record.event {
             Event::TaskScheduled { execution, .. } => {
-                replica.execution(*execution).into_iter().for_each(|open| self.opened(open, now))
+                state.execution(*execution).into_iter().for_each(|open| self.opened(open, now))
             }
             Event::TaskStarted { task, execution, attempt, holder, token_offset } => {
                 let Some(open) = self.open.get_mut(execution) else { return };
@@ -224,7 +224,7 @@ impl<'a> Workers<'a> {
                 }
             }
             Event::TaskCancelRequested { execution, .. } => {
-                if let Some(grant) = replica.execution(*execution).and_then(|open| open.grant()) {
+                if let Some(grant) = state.execution(*execution).and_then(|open| open.grant()) {
                     self.plan(now, *execution, Action::End(grant.token, AttemptOutcome::Cancelled));
                 }
             }

@@ -63,11 +63,11 @@ impl Contents {
     pub fn freeze(
         cluster: &str,
         now: Timestamp,
-        machine: &LocalReplica,
+        replica: &LocalReplica,
         events: Events,
         hold: PruneGuard,
     ) -> Self {
-        let (log_index, state) = machine.freeze();
+        let (log_index, state) = replica.freeze();
         let manifest = Manifest {
             release: env!("CARGO_PKG_VERSION").to_owned(),
             cluster: cluster.to_owned(),
@@ -77,7 +77,7 @@ impl Contents {
         };
         // These never change, so a later state has the same.
         let numbers = (0..).map(TenantId).take(state.tenants().len());
-        let arrived_after = machine.read(|later| numbers.map(|tenant| later.chain_begin(tenant)).collect());
+        let arrived_after = replica.read(|later| numbers.map(|tenant| later.chain_begin(tenant)).collect());
         Self { manifest, state, arrived_after, events, hold, key: None, files: None, uploads: None }
     }
 

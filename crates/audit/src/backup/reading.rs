@@ -248,9 +248,9 @@ impl Backup {
             return Ok((&self.heading, ClusterState::default()));
         }
         let read = read_snapshot(&mut self.contents(&self.compaction_snapshot));
-        let (_, replica) =
+        let (_, state) =
             read.map_err(|failure| io::Error::new(io::ErrorKind::InvalidData, failure.to_string()))?;
-        Ok((&self.heading, replica))
+        Ok((&self.heading, state))
     }
 
     /// Writes the compaction snapshot, if any, to a node's files.

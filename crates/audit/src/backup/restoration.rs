@@ -134,40 +134,40 @@ pub async fn restore(
     backup.begin()?;
     let (log_index, state) = backup.state_at(options)?;
     let at = state.logged();
-    let machine = Arc::new(LocalReplica::default());
-    machine.replace(log_index, state);
+    let replica = Arc::new(LocalReplica::default());
+    replica.replace(log_index, state);
     backup.put_snapshot(files.clone())?;
-    let read_models = Projections::start(machine.clone(), storage, files)?;
-    fill(&read_models, backup.clone(), &machine, progress).await?;
+    let read_models = Projections::start(replica.clone(), storage, files)?;
+    fill(&read_models, backup.clone(), &replica, progress).await?;
     let stamp = Stamp::from(options.now);
     let format = options.format;
     let artifacts = artifacts.filter(|_| backup.needs_artifact_store());
     let has_files = artifacts.is_some() && backup.has_files();
-    machine.settle(|state, index| {
+    replica.settle(|state, index| {
         Ok::<_, TimetableError>(state.begin_restore(index, stamp, format, has_files))
     })?;
     if let Some(artifacts) = artifacts {
         // The backup also has the files of attempts after the restored point.
         let is_restored = |key: ArtifactKey| {
             Upload::bytes_of_token(key.token).is_some()
-                || machine.read(|state| state.is_inherited_token(key.tenant, key.token))
+                || replica.read(|state| state.is_inherited_token(key.tenant, key.token))
         };
         restore_files(&backup, is_restored, read_models.output(), &*artifacts).await?;
     }
-    let relocations = machine.read(relocations);
+    let relocations = replica.read(relocations);
     if !relocations.is_empty() {
-        machine.settle(|state, index| {
+        replica.settle(|state, index| {
             Ok::<_, TimetableError>(state.relocate_tenants(index, stamp, &relocations))
         })?;
     }
-    let tasks = machine.read(|state| state.tasks().len());
+    let tasks = replica.read(|state| state.tasks().len());
     let mut restored = Restored { log_index, at, tasks, ..Restored::default() };
-    settle(&machine, &read_models, options, &mut restored).await?;
+    settle(&replica, &read_models, options, &mut restored).await?;
     // This comes last, because it may adopt a newer format than the one in which the work was settled.
-    machine.settle(|state, index| Ok::<_, TimetableError>(state.suspend_api_keys(index, stamp, format)))?;
-    read_models.synced(machine.applied()).await?;
+    replica.settle(|state, index| Ok::<_, TimetableError>(state.suspend_api_keys(index, stamp, format)))?;
+    read_models.synced(replica.applied()).await?;
     read_models.stop().await?;
-    let (index, snapshot) = machine.freeze();
+    let (index, snapshot) = replica.freeze();
     foundation.found(index, address, |to| {
         escapement_raft::Frozen::write_to(&FrozenState { index, snapshot }, to)
     })?;
@@ -179,11 +179,11 @@ pub async fn restore(
 async fn fill(
     read_models: &Projections,
     backup: Arc<Backup>,
-    machine: &LocalReplica,
+    replica: &LocalReplica,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<(), RestoreError> {
     let ends: Vec<u64> =
-        machine.read(|state| state.tenants().iter().map(|tenant| tenant.head.sequence).collect());
+        replica.read(|state| state.tenants().iter().map(|tenant| tenant.head.sequence).collect());
     let total = ends.iter().sum();
     let (failed, mut failure) = watch::channel(None);
     let history = Arc::new(BackupHistory {
@@ -221,7 +221,7 @@ async fn fill(
 
 /// Settles the work that the original cluster may have done since, entry by entry.
 async fn settle(
-    machine: &LocalReplica,
+    replica: &LocalReplica,
     read_models: &Projections,
     options: &RestoreOptions,
     restored: &mut Restored,
@@ -240,25 +240,25 @@ async fn settle(
         }
         records
     };
-    let settled = machine
+    let settled = replica
         .settle(|state, index| Ok::<_, TimetableError>(count(state.revoke_open_work(index, stamp, forgo))));
     settled?;
-    machine.settle(|state, index| Ok::<_, TimetableError>(state.note_restored(index, stamp, activity)))?;
-    let slots = machine.read(|state| state.tasks().slots());
+    replica.settle(|state, index| Ok::<_, TimetableError>(state.note_restored(index, stamp, activity)))?;
+    let slots = replica.read(|state| state.tasks().slots());
     let mut next = 0;
     while forgo && next < slots {
         let these = next..slots.min(next + TASKS_PER_ENTRY);
         next = these.end;
-        machine.settle(|state, index| state.mark_missed(index, stamp, these).map(&mut count))?;
+        replica.settle(|state, index| state.mark_missed(index, stamp, these).map(&mut count))?;
         // Backpressure: only a few entries may wait to be written.
         read_models.ready().await;
     }
-    while forgo && machine.read(|state| state.next_timer()).is_some_and(|at| at < options.now) {
-        machine
+    while forgo && replica.read(|state| state.next_timer()).is_some_and(|at| at < options.now) {
+        replica
             .settle(|state, index| Ok::<_, TimetableError>(count(state.skip_overdue_timers(index, stamp))))?;
         read_models.ready().await;
     }
-    restored.open = machine.read(|state| state.executions().len());
+    restored.open = replica.read(|state| state.executions().len());
     Ok(())
 }
 

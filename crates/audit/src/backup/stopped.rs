@@ -58,9 +58,9 @@ pub fn rescue(
     });
     let replayed =
         replayed.map_err(|error| AuditError::Broken { tenant: archive.name(error.tenant), fault: error })?;
-    let machine = LocalReplica::default();
-    machine.replace(replayed_through, replayed.replica);
-    let (later, next) = apply_entries(&machine, &log)?;
+    let replica = LocalReplica::default();
+    replica.replace(replayed_through, replayed.replica);
+    let (later, next) = apply_entries(&replica, &log)?;
     let hold = archive.log().hold();
     let events: Events = Box::new(move |tenant, after| {
         let later = later.get(&tenant).map_or(&[][..], Vec::as_slice);
@@ -73,7 +73,7 @@ pub fn rescue(
         records.retain(|record| record.header.sequence < first_later);
         Ok(records)
     });
-    let contents = Contents::freeze(cluster, now, &machine, events, hold);
+    let contents = Contents::freeze(cluster, now, &replica, events, hold);
     Ok(Rescued { contents, missing: (next <= log.last).then_some(next..=log.last) })
 }
 
@@ -88,15 +88,15 @@ type RecordsByTenant = BTreeMap<TenantId, Vec<Record>>;
 
 /// Applies the entries that follow without a gap. Returns their records, and the first index that was not
 /// applied.
-fn apply_entries(machine: &LocalReplica, log: &RescuedLog) -> Result<(RecordsByTenant, u64), Failure> {
-    let ((), mut applied) = machine.subscribe(|_, _| ());
-    let mut next = (machine.applied() + 1).max(log.first_kept);
+fn apply_entries(replica: &LocalReplica, log: &RescuedLog) -> Result<(RecordsByTenant, u64), Failure> {
+    let ((), mut applied) = replica.subscribe(|_, _| ());
+    let mut next = (replica.applied() + 1).max(log.first_kept);
     // Entries that were purged later are applied too, if they are still in the file.
-    if log.entries.contains_key(&(machine.applied() + 1)) {
-        next = machine.applied() + 1;
+    if log.entries.contains_key(&(replica.applied() + 1)) {
+        next = replica.applied() + 1;
     }
     while let Some(commands) = log.entries.get(&next) {
-        machine.apply(next, commands).map_err(|error| Failure::Files(io::Error::other(error)))?;
+        replica.apply(next, commands).map_err(|error| Failure::Files(io::Error::other(error)))?;
         next += 1;
     }
     let mut later = RecordsByTenant::new();

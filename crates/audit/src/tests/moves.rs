@@ -28,11 +28,11 @@ struct Shard {
 
 impl Shard {
     fn start() -> Self {
-        let mut driver = Driver { machine: Arc::default(), index: 0 };
+        let mut driver = Driver { replica: Arc::default(), index: 0 };
         let storage = Arc::new(MemoryStorage::new());
         let files = Arc::new(MemoryFiles::default());
         let projections =
-            Projections::start(driver.machine.clone(), storage.clone(), files.clone()).expect("empty");
+            Projections::start(driver.replica.clone(), storage.clone(), files.clone()).expect("empty");
         driver.apply(Origin::Scheduler, Request::AdoptFormat { version: codec::VERSION, since: Since });
         let offers =
             WorkerCapabilities { images: Vec::new(), http: true, builtin: true, programs: Programs::Any };
@@ -42,7 +42,7 @@ impl Shard {
     }
 
     fn acme(&self) -> TenantId {
-        self.driver.machine.read(|state| state.tenant_number("acme")).expect("active")
+        self.driver.replica.read(|state| state.tenant_number("acme")).expect("active")
     }
 
     fn fire(&mut self, count: usize) {
@@ -56,7 +56,7 @@ impl Shard {
     }
 
     async fn archive(&self) -> Archive {
-        self.projections.synced(self.driver.machine.applied()).await.expect("written");
+        self.projections.synced(self.driver.replica.applied()).await.expect("written");
         Archive::of(self.storage.clone(), self.files.clone()).expect("readable")
     }
 
@@ -71,7 +71,7 @@ impl Shard {
         ShardStep::copies(&history).for_each(|copy| target.step(epoch, copy));
         let (manifest, parts) = self
             .driver
-            .machine
+            .replica
             .read(|state| state.frozen("acme").expect("handed over").to_parts(state.head(number)));
         target.step(epoch, ShardStep::Announce(manifest));
         (0..).zip(parts).for_each(|(index, part)| target.step(epoch, ShardStep::Stage { index, part }));
@@ -146,7 +146,7 @@ fn both_shards_verify_replay_and_back_up_after_a_move_there_and_back() {
             west.step(3, ShardStep::Prepare { from: Some("source".into()), begin, format: codec::VERSION });
             for (shard, names) in [(east, ["$copy:1:acme", "acme"]), (west, ["globex", "$copy:2:acme"])] {
                 let archive = shard.archive().await;
-                let machine = &shard.driver.machine;
+                let replica = &shard.driver.replica;
                 let verified = verify(&archive, None, &mut |_, _| {}).expect("intact");
                 assert!(
                     verified.tenants[1..].iter().map(|tenant| tenant.name.as_str()).eq(names),
@@ -154,13 +154,13 @@ fn both_shards_verify_replay_and_back_up_after_a_move_there_and_back() {
                 );
                 assert_eq!(archive.incomplete_entry(), None);
                 let replayed = replay(&archive, &ReplayOptions::default(), &mut Vec::new(), &mut |_, _| {});
-                assert_eq!(replayed.expect("intact").state_hash, machine.read(ClusterState::state_hash));
+                assert_eq!(replayed.expect("intact").state_hash, replica.read(ClusterState::state_hash));
 
                 let expected = records(&archive, TenantId(2), 0);
                 let hold = archive.log().hold();
                 let events: Events = Box::new(move |tenant, after| Ok(records(&archive, tenant, after)));
                 let mut file = tempfile::NamedTempFile::new().expect("a file");
-                Contents::freeze("a", Timestamp(NOW), machine, events, hold)
+                Contents::freeze("a", Timestamp(NOW), replica, events, hold)
                     .write_to(&mut file)
                     .expect("written");
                 let backup = Backup::open(file.path()).expect("complete");
@@ -177,7 +177,7 @@ fn exports_checkpoints_and_proofs_are_the_same_after_a_move() {
         let before = east.archive().await;
         let old = checkpoint_of(&before);
         let events = exported(&before, &ExportOptions { tenant: Some("acme".into()), ..everything() });
-        let to = Some(east.driver.machine.read(ClusterState::logged).plus(Span(1)));
+        let to = Some(east.driver.replica.read(ClusterState::logged).plus(Span(1)));
         east.move_to(&mut west, 1, 0).await;
         let source = east.archive().await;
         let target = west.archive().await;

@@ -48,9 +48,9 @@ impl CompactionSnapshot {
     /// Reads a compaction snapshot.
     pub(super) fn open(stored: &StoredSnapshot) -> Result<Self, Failure> {
         let mut rows = Vec::new();
-        let (header, mut models, replica) = read_whole(&mut stored.contents(), &mut |row| rows.push(row))?;
-        models.ledgers = Ledgers::of_snapshot(rows, &replica);
-        Ok(Self { log_index: header.log_index, replica, models, is_partial: header.is_partial })
+        let (header, mut models, state) = read_whole(&mut stored.contents(), &mut |row| rows.push(row))?;
+        models.ledgers = Ledgers::of_snapshot(rows, &state);
+        Ok(Self { log_index: header.log_index, state, models, is_partial: header.is_partial })
     }
 
     /// The log's compaction snapshot, advanced to a log entry.
@@ -99,7 +99,7 @@ impl CompactionSnapshot {
 
     /// Drops the verdicts that have expired on this node, or all of them while a member could not read them.
     pub(super) fn limit_ledgers(mut self, core: &Core) -> Result<Self, Failure> {
-        if core.machine.supports(Capability::Verdicts) {
+        if core.replica.supports(Capability::Verdicts) {
             let cutoffs = core.models.read().ledgers.cutoffs();
             self.models.ledgers.expire_like(&cutoffs, &NullStorage)?;
         } else {
@@ -175,7 +175,7 @@ impl CompactionSnapshot {
 /// # Errors
 /// [`Failure::Files`] if it is unreadable or invalid.
 pub fn read_snapshot(from: &mut dyn Read) -> Result<(SnapshotHeader, ClusterState), Failure> {
-    read_whole(from, &mut drop).map(|(header, _, replica)| (header, replica))
+    read_whole(from, &mut drop).map(|(header, _, state)| (header, state))
 }
 
 /// The executions that are open in a compaction snapshot.
@@ -211,8 +211,8 @@ fn read_whole(
         let key = read_part(from).map_err(Failure::Files)?;
         ledger_row((key, read_part(from).map_err(Failure::Files)?));
     }
-    let replica = ClusterState::restore(from).map_err(|error| corrupt(&error))?;
-    open.iter_mut().for_each(|row| row.complete_from(&replica));
+    let state = ClusterState::restore(from).map_err(|error| corrupt(&error))?;
+    open.iter_mut().for_each(|row| row.complete_from(&state));
 
     let chains = (0..).map(TenantId).zip(&header.chains).filter(|(_, chain)| chain.head.sequence > 0);
     let folded = chains.map(|(tenant, chain)| {
@@ -222,7 +222,7 @@ fn read_whole(
         )
     });
     let models = Models::starting_at(folded.collect_tree(), statistics, open);
-    Ok((header, models, replica))
+    Ok((header, models, state))
 }
 
 fn corrupt(error: &dyn std::fmt::Display) -> Failure {

@@ -16,7 +16,7 @@ use crate::ports::{Files, History, Storage};
 
 /// State shared by the pipeline and its readers.
 pub(super) struct Core {
-    pub(super) machine: Arc<LocalReplica>,
+    pub(super) replica: Arc<LocalReplica>,
     pub(super) storage: Arc<dyn Storage>,
     pub(super) files: Arc<dyn Files>,
     pub(super) log: EventLog,
@@ -81,7 +81,7 @@ impl fmt::Debug for Core {
 
 impl Core {
     pub(super) fn open(
-        machine: Arc<LocalReplica>,
+        replica: Arc<LocalReplica>,
         storage: Arc<dyn Storage>,
         files: Arc<dyn Files>,
     ) -> Result<Self, Failure> {
@@ -109,7 +109,7 @@ impl Core {
             complete: watch::Sender::new(false),
             failed: watch::Sender::default(),
             stopping: CancellationToken::new(),
-            machine,
+            replica,
             storage,
             files,
         })

@@ -88,7 +88,7 @@ impl Projections {
 /// Destroys the keys from before the deletion, unless the tenant was deleted again. The data in between must
 /// then be rewritten first, and its keys may also be retired.
 fn destroy_keys(core: &Core, tenant: TenantId, deletion: Deletion) -> io::Result<()> {
-    let is_last = core.machine.read(|state| state.deletions().get(&tenant) == Some(&deletion));
+    let is_last = core.replica.read(|state| state.deletions().get(&tenant) == Some(&deletion));
     if is_last { core.files.destroy_retired_keys(Some(tenant)) } else { Ok(()) }
 }
 

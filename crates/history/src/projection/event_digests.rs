@@ -68,7 +68,7 @@ impl Projections {
         if after < core.log.begin(tenant).sequence || core.log.head(tenant).sequence < end {
             return Ok(None);
         }
-        let deletion = || core.machine.read(|state| state.deletions().get(&tenant).copied());
+        let deletion = || core.replica.read(|state| state.deletions().get(&tenant).copied());
         let deletion_before = deletion();
         let Some(digest) = self.build_digest(tenant, after, end).await? else { return Ok(None) };
         // The names of a deleted tenant's users must not be written after its erasure.

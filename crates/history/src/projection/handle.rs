@@ -56,11 +56,11 @@ impl Projections {
     /// # Errors
     /// [`Failure`] if the storage fails or its contents cannot be read.
     pub fn start(
-        machine: Arc<LocalReplica>,
+        replica: Arc<LocalReplica>,
         storage: Arc<dyn Storage>,
         files: Arc<dyn Files>,
     ) -> Result<Self, Failure> {
-        let core = Arc::new(Core::open(machine, storage, files)?);
+        let core = Arc::new(Core::open(replica, storage, files)?);
         Pipeline::new(Runner::new(core.clone())).start();
         Ok(Self(core))
     }
@@ -112,7 +112,7 @@ impl Projections {
     /// How many entries of the log the models are behind the state.
     #[must_use]
     pub fn lag(&self) -> u64 {
-        self.0.machine.applied().saturating_sub(self.folded())
+        self.0.replica.applied().saturating_sub(self.folded())
     }
 
     /// How many records are folded and not written yet. A large record counts as several.
@@ -124,8 +124,8 @@ impl Projections {
     /// Resolves when the log may apply another entry: the backlog is small, or the projections have failed.
     pub fn ready(&self) -> BoxFuture<'static, ()> {
         let core = self.0.clone();
-        let applied = core.machine.applied();
-        let recorded = core.machine.weight();
+        let applied = core.replica.applied();
+        let recorded = core.replica.weight();
         Box::pin(async move {
             let has_capacity = core.until(&core.load, |load| load.has_capacity(applied, recorded));
             // After a failure the node stops, and blocking here would only delay that.
@@ -137,7 +137,7 @@ impl Projections {
     #[must_use]
     pub fn complete(&self) -> bool {
         // A history that was complete before a snapshot restore may lack the records leading to the snapshot.
-        *self.0.complete.borrow() && self.folded() >= self.0.machine.restored()
+        *self.0.complete.borrow() && self.folded() >= self.0.replica.restored()
     }
 
     /// Resolves when the local history is complete.
@@ -423,7 +423,7 @@ impl Projections {
         }
 
         // Many attempts share one output file, so any legal hold or move keeps all output.
-        let is_output_needed = self.0.machine.read(|state| {
+        let is_output_needed = self.0.replica.read(|state| {
             let mut tenants = (0..).map(TenantId).take(state.tenants().len());
             !state.legal_holds().is_empty() || tenants.any(|tenant| state.is_moving(tenant))
         });
@@ -445,7 +445,7 @@ impl Projections {
         let mut removed = 0;
         while removed < limit {
             // Read for each batch, so that a legal hold or a move also stops a scan that has begun.
-            let legal_holds = core.machine.read(|state| {
+            let legal_holds = core.replica.read(|state| {
                 let tasks = state.legal_holds().of(tenant).map(|(_, placed)| placed.hold.task);
                 tasks.collect::<Option<Vec<TaskId>>>().filter(|_| !state.is_moving(tenant))
             });

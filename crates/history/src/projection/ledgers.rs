@@ -130,11 +130,11 @@ pub(super) struct Ledgers {
 
 impl Ledgers {
     /// The ledgers in a compaction snapshot. One of an earlier format has none, so they begin with its state.
-    pub(super) fn of_snapshot(rows: Vec<(Vec<u8>, Vec<u8>)>, replica: &ClusterState) -> Self {
+    pub(super) fn of_snapshot(rows: Vec<(Vec<u8>, Vec<u8>)>, state: &ClusterState) -> Self {
         let mut ledgers = Self::default();
         if rows.is_empty() {
-            for tenant in (0..).map(TenantId).take(replica.tenants().len()) {
-                ledgers.tenants.insert(tenant, Ledger::seeded(replica, tenant));
+            for tenant in (0..).map(TenantId).take(state.tenants().len()) {
+                ledgers.tenants.insert(tenant, Ledger::seeded(state, tenant));
                 ledgers.dirty.insert(tenant);
                 ledgers.encode();
             }
@@ -429,7 +429,7 @@ impl Projections {
         let mut removed = 0;
         for tenant in core.log.heads().into_keys() {
             let is_kept =
-                core.machine.read(|state| state.legal_holds().has_any(tenant) || state.is_moving(tenant));
+                core.replica.read(|state| state.legal_holds().has_any(tenant) || state.is_moving(tenant));
             if !is_kept && removed < EXPIRY_BATCH {
                 removed +=
                     core.models.write().ledgers.expire(tenant, cutoff, EXPIRY_BATCH, &*core.storage)?;

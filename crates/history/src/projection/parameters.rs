@@ -149,7 +149,7 @@ pub(super) fn copy_into_rows(
     for record in core.log.walk_from(tenant, first) {
         let record = record?;
         if let Some((parameters, execution)) = parameters_in(&record.event).zip(record.event.execution()) {
-            let (is_deleted, has_own_retention) = core.machine.read(|state| {
+            let (is_deleted, has_own_retention) = core.replica.read(|state| {
                 let deletion = state.deletions().get(&tenant);
                 let task = record.event.task().and_then(|task| state.task(tenant, task));
                 (
@@ -186,7 +186,7 @@ pub(super) fn copy_before_repair(
 ) -> Result<(), Failure> {
     let pruned = |tenant| header.chain(tenant).0.sequence;
     let erased = |tenant| {
-        core.machine.read(|now| now.deletions().get(&tenant).map_or(0, |deletion| deletion.sequence))
+        core.replica.read(|now| now.deletions().get(&tenant).map_or(0, |deletion| deletion.sequence))
     };
     let mut unreadable = Vec::new();
     for tenant in core.log.heads().into_keys() {

@@ -115,10 +115,10 @@ impl Drop for Runner {
 
 impl Runner {
     pub(super) fn new(core: Arc<Core>) -> Self {
-        let ((seen, received, heads), entries) = core.machine.subscribe(|replica, index| {
-            core.log.learn_arrivals(replica);
-            let heads = (0..).map(TenantId).zip(replica.tenants().iter().map(|tenant| tenant.head));
-            (index, core.machine.weight(), heads.collect::<Vec<_>>())
+        let ((seen, received, heads), entries) = core.replica.subscribe(|state, index| {
+            core.log.learn_arrivals(state);
+            let heads = (0..).map(TenantId).zip(state.tenants().iter().map(|tenant| tenant.head));
+            (index, core.replica.weight(), heads.collect::<Vec<_>>())
         });
         let mut catch_up = CatchUp::default();
         catch_up.expect(seen, heads);
@@ -222,10 +222,10 @@ impl Runner {
     fn end_entry(&mut self, applied: &Applied) -> Result<(), Failure> {
         let core = self.core.clone();
         if applied.restored {
-            let (index, heads) = core.machine.read(|replica| {
-                core.log.learn_arrivals(replica);
-                let heads = (0..).map(TenantId).zip(replica.tenants().iter().map(|tenant| tenant.head));
-                (core.machine.applied(), heads.collect::<Vec<(TenantId, ChainHead)>>())
+            let (index, heads) = core.replica.read(|state| {
+                core.log.learn_arrivals(state);
+                let heads = (0..).map(TenantId).zip(state.tenants().iter().map(|tenant| tenant.head));
+                (core.replica.applied(), heads.collect::<Vec<(TenantId, ChainHead)>>())
             });
             self.catch_up.expect(index, heads);
         }
@@ -304,7 +304,7 @@ impl Runner {
         let index = *core.folded.borrow();
         let mut batch = Vec::new();
         let output = core.output.flush();
-        let format = core.machine.read(|state| state.format());
+        let format = core.replica.read(|state| state.format());
         core.log.adopt_format(format);
         core.models.write().executions.indexes_parameters = Capability::IndexedParameters.is_in(format);
         let (log, mut records) = core.log.flush();

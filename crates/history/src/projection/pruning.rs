@@ -128,7 +128,7 @@ impl Projections {
 
 /// A task's events are stored among its tenant's, so a legal hold on it keeps them all.
 fn may_prune(core: &Core, tenant: TenantId) -> bool {
-    core.machine.read(|state| !state.legal_holds().has_any(tenant) && !state.is_moving(tenant))
+    core.replica.read(|state| !state.legal_holds().has_any(tenant) && !state.is_moving(tenant))
 }
 
 /// The files that are pruned together.

@@ -80,9 +80,9 @@ impl Projections {
     #[boxed]
     pub async fn missing_ends(&self) -> Result<Vec<DamagedFile>, Arc<Failure>> {
         let core = self.core();
-        let (index, heads) = core.machine.read(|state| {
+        let (index, heads) = core.replica.read(|state| {
             let heads = (0..).map(TenantId).zip(state.tenants().iter().map(|tenant| tenant.head));
-            (core.machine.applied(), heads.collect::<Vec<_>>())
+            (core.replica.applied(), heads.collect::<Vec<_>>())
         });
         if core.log.missing(heads.iter().copied()).is_empty() {
             return Ok(Vec::new());
@@ -109,7 +109,7 @@ impl Projections {
     pub async fn repair(&self, part: DamagedPart, peer: Option<&dyn History>) -> io::Result<Repaired> {
         let core = self.core();
         // The pipeline may be waiting for this repair, and not have seen the state yet.
-        core.machine.read(|state| core.log.learn_arrivals(state));
+        core.replica.read(|state| core.log.learn_arrivals(state));
         let repaired = match part {
             DamagedPart::Events { tenant, first } => repair_events(core, tenant, first, peer).await?,
             // Pruning has replaced the snapshot that a reader failed on.
@@ -176,7 +176,7 @@ async fn repair_events(
 fn erased_before(core: &Core, tenant: TenantId) -> io::Result<u64> {
     // The state may still be catching up with what the files already know.
     let in_state =
-        core.machine.read(|state| state.deletions().get(&tenant).map(|deletion| deletion.sequence));
+        core.replica.read(|state| state.deletions().get(&tenant).map(|deletion| deletion.sequence));
     Ok(EventLog::erased_before(&*core.files, tenant)?.max(in_state.unwrap_or(0)))
 }
 
@@ -261,7 +261,7 @@ async fn repair_snapshot(core: &Arc<Core>, peer: &dyn History) -> io::Result<Rep
     blocking(core, move |core| {
         core.log.install_snapshot(&core.files, &pieces, decode_snapshot)?;
         // The peer may not have erased deleted tenants from its snapshot yet.
-        for (tenant, deletion) in core.machine.read(|state| state.deletions().clone()) {
+        for (tenant, deletion) in core.replica.read(|state| state.deletions().clone()) {
             if !erase_in_snapshot(core, tenant, deletion).map_err(|failure| failure.to_io())? {
                 return Err(io::Error::other("a backup or an audit is reading the event log"));
             }

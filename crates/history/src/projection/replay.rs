@@ -109,13 +109,13 @@ pub fn replay_with(
         Failure::Damaged(error) => error,
         other => HashChainError::new(TenantId::CLUSTER, 0, HashChainErrorKind::Unreadable(other.to_string())),
     };
-    let (header, replica) = read_snapshot(&mut snapshot.contents()).map_err(unreadable)?;
-    if let Some(error) = until.and_then(|until| until.check_not_pruned(&header, &replica)) {
+    let (header, state) = read_snapshot(&mut snapshot.contents()).map_err(unreadable)?;
+    if let Some(error) = until.and_then(|until| until.check_not_pruned(&header, &state)) {
         return Err(error);
     }
     let chains = log.heads().into_keys().map(|tenant| (tenant, header.chain(tenant).1.sequence + 1));
     let records = merged_from(log, chains.collect::<Vec<_>>())?;
-    fold(Replayed::from_snapshot(&header, replica), records, until, visit)
+    fold(Replayed::from_snapshot(&header, state), records, until, visit)
 }
 
 /// Continues a replay with the following records from any source, in creation order. Passes each record and

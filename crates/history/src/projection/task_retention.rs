@@ -63,10 +63,10 @@ impl Projections {
         task: TaskId,
         default: Span,
     ) -> Result<Option<Span>, Failure> {
-        let machine = &self.core().machine;
-        if machine.read(|state| state.task(tenant, task).is_none()) {
+        let replica = &self.core().replica;
+        if replica.read(|state| state.task(tenant, task).is_none()) {
             // The state is ahead of the indexes, which may not have the deletion yet.
-            self.wait_folded(machine.applied()).await.map_err(|failure| Failure::Files(failure.to_io()))?;
+            self.wait_folded(replica.applied()).await.map_err(|failure| Failure::Files(failure.to_io()))?;
         }
         let Some(definition) = self.last_definition(tenant, task)? else { return Ok(None) };
         // An artifact can be found only through its execution.
@@ -81,7 +81,7 @@ impl Projections {
     pub fn last_definition(&self, tenant: TenantId, task: TaskId) -> Result<Option<Definition>, Failure> {
         let unreadable = |error| Failure::Files(io::Error::other(error));
         if let Some(current) =
-            self.core().machine.read(|state| Some(state.task(tenant, task)?.definition.clone()))
+            self.core().replica.read(|state| Some(state.task(tenant, task)?.definition.clone()))
         {
             return current.open_definition().map(Some).map_err(unreadable);
         }
@@ -125,8 +125,8 @@ impl Projections {
                 let pairs = self.core().storage.scan(Tree::TaskExecutions, &from, &to, PRUNE_BATCH, false)?;
                 let Some((last, _)) = pairs.last() else { break };
                 from = [last, &[0][..]].concat();
-                let machine = &self.core().machine;
-                if machine
+                let replica = &self.core().replica;
+                if replica
                     .read(|state| state.legal_holds().covers_task(tenant, task) || state.is_moving(tenant))
                 {
                     return Ok(removed);

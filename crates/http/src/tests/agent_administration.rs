@@ -169,7 +169,7 @@ async fn an_offline_agent_has_an_incident_until_it_is_online_or_revoked() {
     let api = start().await;
     let channel = json!({ "channel": { "type": "email", "to": "ops@example.com" } });
     api.send_as_admin(ApiRequest::of(Method::PUT, "/api/notifications/ops").json(&channel)).await.expect(201);
-    let tenant = api.node.machine.read(|replica| replica.tenant_number("acme")).expect("a tenant");
+    let tenant = api.node.replica.read(|state| state.tenant_number("acme")).expect("a tenant");
     let set_online =
         |is_online| apply(&api, AgentRequest::SetOnline(vec![((tenant, "web-1".into()), is_online)]));
     let scenario = async {

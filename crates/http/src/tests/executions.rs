@@ -384,7 +384,7 @@ async fn auditors_can_read_the_event_log_as_stored() {
     assert_eq!((items(&own).len(), &own["all_tenants"]), (1, &json!(false)));
     assert_eq!(own["state_hash"], Value::Null);
     let state = api.get("/api/audit/chains?state=true").await.expect(200)["state_hash"].clone();
-    assert_eq!(state, json!(api.node.machine.read(ClusterState::state_hash).to_string()));
+    assert_eq!(state, json!(api.node.replica.read(ClusterState::state_hash).to_string()));
     let refused = ["chains?tenant=$cluster", "chains?state=true", "blocks?tenant=other"];
     for path in refused.map(|path| format!("/api/audit/{path}")) {
         as_admin(&path).await.problem(403, "forbidden");

@@ -36,10 +36,10 @@ impl Pair {
             serve(listener, whole.node.service.clone(), keys, Metrics::new(1), ServeOptions::default())
                 .expect("it serves");
         let returned = Api::start();
-        let (index, snapshot) = whole.node.machine.freeze();
+        let (index, snapshot) = whole.node.replica.freeze();
         let mut bytes = Vec::new();
         snapshot.write_to(&mut bytes).expect("written");
-        returned.node.machine.restore(index, &mut bytes.as_slice()).expect("restored");
+        returned.node.replica.restore(index, &mut bytes.as_slice()).expect("restored");
         (Self { whole, server, returned }, run)
     }
 

@@ -254,8 +254,8 @@ async fn a_probe_is_shown_while_it_runs() {
     api.node.fail(id_of(&run(&api, &task).await));
     let probe = run(&api, &task).await;
     api.node.advance(30_000);
-    let due = api.node.machine.read(|replica| {
-        let open = replica.queue().breakers().filter_map(|(tenant, target, known)| match known.state {
+    let due = api.node.replica.read(|state| {
+        let open = state.queue().breakers().filter_map(|(tenant, target, known)| match known.state {
             BreakerState::Open { until } => Some((tenant, target.clone(), until?)),
             _ => None,
         });

@@ -48,7 +48,7 @@ pub(super) async fn join(api: &Api, name: &str) {
 }
 
 fn agent(api: &Api, name: &str) -> AgentId {
-    (api.node.machine.read(|replica| replica.tenant_number("acme")).expect("it exists"), name.into())
+    (api.node.replica.read(|state| state.tenant_number("acme")).expect("it exists"), name.into())
 }
 
 fn report(api: &Api, request: AgentRequest) {
@@ -75,7 +75,7 @@ async fn start() -> (Api, String) {
 
 fn held_by(api: &Api, host: &str) -> Option<Arc<Execution>> {
     let id = agent(api, host);
-    api.node.machine.read(|replica| replica.attempts_of(&id).next().cloned())
+    api.node.replica.read(|state| state.attempts_of(&id).next().cloned())
 }
 
 fn update(api: &Api, host: &str, stored_on: Option<u64>, outcome: Option<AttemptOutcome>) {

@@ -208,11 +208,11 @@ impl<'a> CallbackService<'a> {
         self,
         execution: ExecutionId,
     ) -> Result<Option<(Arc<str>, TaskId)>, ServiceError> {
-        let (open, tenants) = self.deps.machine.read(|replica| {
-            let open = replica.execution(execution);
+        let (open, tenants) = self.deps.replica.read(|state| {
+            let open = state.execution(execution);
             let of_tenant =
-                |open: &Arc<Execution>| Some((replica.tenant_name(open.tenant)?.clone(), open.task));
-            let names: Vec<Arc<str>> = replica.tenants().iter().map(|tenant| tenant.name.clone()).collect();
+                |open: &Arc<Execution>| Some((state.tenant_name(open.tenant)?.clone(), open.task));
+            let names: Vec<Arc<str>> = state.tenants().iter().map(|tenant| tenant.name.clone()).collect();
             (open.and_then(of_tenant), names)
         });
         if open.is_some() {
@@ -231,13 +231,13 @@ impl<'a> CallbackService<'a> {
     /// Waits until an attempt known to this node has ended in its state, and returns the log index at that
     /// point.
     async fn await_end(self, execution: ExecutionId, token: LeaseToken) -> Result<u64, ServiceError> {
-        let mut applied = self.deps.machine.watch_applied();
+        let mut applied = self.deps.replica.watch_applied();
         let ended = async {
             loop {
                 applied.mark_unchanged();
                 if !self.is_held(execution, token) {
                     // An index read before the state could precede the entry that ended the attempt.
-                    return Ok(self.deps.machine.applied());
+                    return Ok(self.deps.replica.applied());
                 }
                 let ended = |_| ServiceError::Stopped { reason: "the Raft log has shut down".into() };
                 applied.changed().await.map_err(ended)?;
@@ -248,8 +248,8 @@ impl<'a> CallbackService<'a> {
 
     /// Whether the node named in the token still holds the token's attempt.
     fn is_held(self, execution: ExecutionId, token: LeaseToken) -> bool {
-        self.deps.machine.read(|replica| {
-            let grant = replica.execution(execution).and_then(|open| open.grant());
+        self.deps.replica.read(|state| {
+            let grant = state.execution(execution).and_then(|open| open.grant());
             grant.is_some_and(|grant| {
                 grant.token == token.fencing && grant.of_node().is_some_and(|(node, _)| node == token.node)
             })
@@ -282,30 +282,30 @@ mod tests {
         node.worker(Programs::Any);
         let (ada, tasks) = (caller("ada", "acme", &[Role::Editor]), node.service.task_service());
         let task = tasks.create_task(&ada, noop(&node.service)).await.expect("created");
-        let without_attempt = node.machine.read(ClusterState::fork);
+        let without_attempt = node.replica.read(ClusterState::fork);
         let run = tasks.start_job(&ada, task.id, None).await.expect("started").first;
         let token = format!("cb-1-{}-{:032x}", run.attempts[0].token, 0).parse().expect("a lease token");
         let callbacks = node.service.callback_service();
         assert!(callbacks.is_held(run.id, token));
 
-        let (machine, locked) = (node.machine.clone(), Arc::new(Barrier::new(2)));
+        let (replica, locked) = (node.replica.clone(), Arc::new(Barrier::new(2)));
         let applying = locked.clone();
         #[expect(
             clippy::disallowed_methods,
             reason = "the entry must hold the state's lock on another thread"
         )]
         let applier = std::thread::spawn(move || {
-            machine.settle(|replica, _| {
+            replica.settle(|state, _| {
                 applying.wait();
                 // Lets the reader reach the lock. A slower reader passes too.
                 std::thread::sleep(Duration::from_millis(50));
-                *replica = without_attempt;
+                *state = without_attempt;
                 Ok::<_, Infallible>(Vec::new())
             })
         });
         locked.wait();
         let index = callbacks.await_end(run.id, token).await.expect("ended");
         let Ok(()) = applier.join().expect("applied");
-        assert_eq!(index, node.machine.applied());
+        assert_eq!(index, node.replica.applied());
     }
 }

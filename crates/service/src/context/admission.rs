@@ -38,9 +38,9 @@ impl Service {
 
     /// Counts only events: nobody can delete an upload, so uploads must not keep a tenant from changing its tasks.
     fn check_stored_bytes(&self, caller: &Caller) -> Result<(), ServiceError> {
-        let bounded = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            Some((tenant, replica.quota(tenant).stored_bytes?))
+        let bounded = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant())?;
+            Some((tenant, state.quota(tenant).stored_bytes?))
         });
         let Some((tenant, most)) = bounded else { return Ok(()) };
         let used = self.deps.read_models.stored_bytes(tenant);
@@ -55,12 +55,12 @@ impl Service {
     /// The rejection that new work would get from a full account. The log would remember each one, so clients that keep trying
     /// could keep the account full.
     pub(crate) fn memory_refusal(&self, client: &Client, intent: &Intent) -> Option<Rejection> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(&client.tenant)?;
-            let pressure = replica.full_account(Some(tenant))?;
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(&client.tenant)?;
+            let pressure = state.full_account(Some(tenant))?;
             let rejection = match intent {
                 Intent::Shared(request) | Intent::OfTask { request, .. } => {
-                    replica.check_memory(tenant, request).err()?
+                    state.check_memory(tenant, request).err()?
                 }
                 Intent::UpdateTask { .. } | Intent::ChangeTasks(_) => return None,
                 Intent::CreateTask(_)
@@ -68,7 +68,7 @@ impl Service {
                 | Intent::StageTasks { .. }
                 | Intent::Backfill { .. } => Rejection::MemoryFull(pressure, Since),
             };
-            replica.window().recall(client, Some(tenant)).is_none().then_some(rejection)
+            state.window().recall(client, Some(tenant)).is_none().then_some(rejection)
         })
     }
 }

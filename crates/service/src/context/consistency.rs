@@ -27,14 +27,14 @@ impl Service {
     /// A message with the remedy.
     #[boxed]
     pub async fn await_current_format(&self) -> Result<(), &'static str> {
-        let adopted = self.deps.machine.until_current();
+        let adopted = self.deps.replica.until_current();
         tokio::time::timeout(CONSISTENCY_TIMEOUT, adopted).await.map_err(|_| OUTDATED)
     }
 
     /// Whether this node has a state, and it is too old to be served. A node without one has no leader, and says that.
     #[must_use]
     pub fn has_outdated_state(&self) -> bool {
-        self.deps.machine.is_outdated() && self.deps.machine.applied() > 0
+        self.deps.replica.is_outdated() && self.deps.replica.applied() > 0
     }
 
     /// Waits until this node's state may serve a read, and returns the log index that the read reflects.
@@ -43,8 +43,8 @@ impl Service {
     /// [`ServiceError::NoLeader`] if no leader confirmed the read index in time.
     pub(crate) async fn await_readable(&self, consistency: Consistency) -> Result<u64, ServiceError> {
         match consistency {
-            Consistency::Local => Ok(self.deps.machine.applied()),
-            Consistency::Linearizable if Bug::StaleRead.is_planted() => Ok(self.deps.machine.applied()),
+            Consistency::Local => Ok(self.deps.replica.applied()),
+            Consistency::Linearizable if Bug::StaleRead.is_planted() => Ok(self.deps.replica.applied()),
             Consistency::Linearizable => self.barrier().await,
         }
     }
@@ -105,10 +105,10 @@ impl Service {
 
     /// Waits until this node has applied the entry at `index`.
     pub(crate) async fn await_applied(&self, index: u64) -> Result<(), ServiceError> {
-        if self.deps.machine.applied() >= index {
+        if self.deps.replica.applied() >= index {
             return Ok(());
         }
-        let mut applied = self.deps.machine.watch_applied();
+        let mut applied = self.deps.replica.watch_applied();
         match tokio::time::timeout(CONSISTENCY_TIMEOUT, applied.wait_for(|applied| *applied >= index)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(ServiceError::Behind),

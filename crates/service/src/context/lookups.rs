@@ -29,9 +29,9 @@ impl Service {
         tenant: TenantId,
         task: TaskId,
     ) -> Result<Option<Stream>, ServiceError> {
-        let machine = &self.deps.machine;
+        let replica = &self.deps.replica;
         let (head, applied) =
-            machine.read(|replica| (replica.task(tenant, task).map(|task| task.stream), machine.applied()));
+            replica.read(|state| (state.task(tenant, task).map(|task| task.stream), replica.applied()));
         self.await_folded(applied).await?;
         Ok(head)
     }
@@ -47,20 +47,20 @@ impl Service {
     /// Requires every member to support a capability. Waits briefly, because a new leader has to find
     /// that out first.
     pub(crate) async fn require(&self, capability: Capability, what: &str) -> Result<(), ServiceError> {
-        let machine = &self.deps.machine;
-        let mut applied = machine.watch_applied();
+        let replica = &self.deps.replica;
+        let mut applied = replica.watch_applied();
         let known = async {
-            while !machine.supports(capability) {
+            while !replica.supports(capability) {
                 if applied.changed().await.is_err() {
                     return;
                 }
             }
         };
         let _ = tokio::time::timeout(ADOPTION_WAIT, known).await;
-        if machine.supports(capability) {
+        if replica.supports(capability) {
             return Ok(());
         }
-        if machine.applied() == 0 {
+        if replica.applied() == 0 {
             let status = self.deps.cluster.status().await;
             if let ([], [cause, ..]) = (&status.nodes[..], &status.own_warnings[..]) {
                 return Err(ServiceError::Unprepared { reason: cause.clone() });
@@ -72,11 +72,11 @@ impl Service {
     }
 
     pub(crate) fn tenant_number(&self, name: &str) -> Option<TenantId> {
-        self.deps.machine.read(|replica| replica.tenant_number(name))
+        self.deps.replica.read(|state| state.tenant_number(name))
     }
 
     pub(crate) fn find_task(&self, tenant: &str, id: TaskId) -> Option<Task> {
-        self.deps.machine.read(|replica| replica.task(replica.tenant_number(tenant)?, id).cloned())
+        self.deps.replica.read(|state| state.task(state.tenant_number(tenant)?, id).cloned())
     }
 
     /// Finds a task in the caller's scope. If it is missing locally, catches up with the leader and checks
@@ -105,9 +105,9 @@ impl Service {
     }
 
     pub(crate) fn open_task_of(&self, caller: &Caller, id: ExecutionId) -> Option<TaskId> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            replica.execution(id).filter(|open| open.tenant == tenant).map(|open| open.task)
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant())?;
+            state.execution(id).filter(|open| open.tenant == tenant).map(|open| open.task)
         })
     }
 
@@ -151,16 +151,17 @@ impl Service {
 
     /// The sequence up to which the events are those of a deleted tenant with the same name.
     pub(crate) fn deleted_through(&self, tenant: TenantId) -> u64 {
-        self.deps.machine.read(|replica| replica.deletions().get(&tenant).map_or(0, |it| it.sequence))
+        self.deps.replica.read(|state| state.deletions().get(&tenant).map_or(0, |it| it.sequence))
     }
 
     /// The members of a pool. The caller has read the pool.
     #[must_use]
     pub fn pool_members(&self, caller: &Caller, pool: &ConcurrencyLimit) -> PoolMembers {
-        let found = self.deps.machine.read(|replica| {
+        let found = self.deps.replica.read(|cluster_state| {
             let ConcurrencyLimit::Pool(name) = pool else { return None };
-            let state = replica.queue().limit(replica.tenant_number(caller.tenant())?, pool)?;
-            let held = replica.held_members(name, state).map(|(member, holder)| (member.clone(), holder));
+            let state = cluster_state.queue().limit(cluster_state.tenant_number(caller.tenant())?, pool)?;
+            let held =
+                cluster_state.held_members(name, state).map(|(member, holder)| (member.clone(), holder));
             Some(PoolMembers { all: state.members().to_vec(), held: held.collect_tree() })
         });
         found.unwrap_or_default()
@@ -168,10 +169,9 @@ impl Service {
 
     /// Whether a tenant has a notification of this name.
     pub(crate) fn has_notification(&self, tenant: &str, name: &str) -> bool {
-        let find = |replica: &ClusterState| {
-            replica.notifications().get(replica.tenant_number(tenant)?, name).map(drop)
-        };
-        self.deps.machine.read(find).is_some()
+        let find =
+            |state: &ClusterState| state.notifications().get(state.tenant_number(tenant)?, name).map(drop);
+        self.deps.replica.read(find).is_some()
     }
 }
 

@@ -64,9 +64,9 @@ impl Service {
 
     /// Adds the roles that are granted to a principal and its groups. A role that is no longer configured gives nothing.
     pub fn add_grants(&self, principal: &mut Principal, groups: &[String], custom: impl Fn() -> CustomRoles) {
-        let granted = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(&principal.tenant);
-            let all = tenant.into_iter().flat_map(|tenant| replica.security().grants_of(tenant));
+        let granted = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(&principal.tenant);
+            let all = tenant.into_iter().flat_map(|tenant| state.security().grants_of(tenant));
             let own = all.filter(|(_, stored)| stored.grant.is_for(&principal.subject, groups));
             own.filter_map(|(_, stored)| GrantedRole::of(&stored.grant, &custom()).ok()).collect::<Vec<_>>()
         });
@@ -78,9 +78,9 @@ impl Service {
     /// # Errors
     /// [`TokenError`] if it was revoked or its subject is disabled.
     pub fn check_not_revoked(&self, principal: &Principal, id: Option<&str>) -> Result<(), TokenError> {
-        self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(&principal.tenant) else { return Ok(()) };
-            let security = replica.security();
+        self.deps.replica.read(|state| {
+            let Some(tenant) = state.tenant_number(&principal.tenant) else { return Ok(()) };
+            let security = state.security();
             if id.is_some_and(|id| security.is_revoked(tenant, id)) {
                 return Err(TokenError::Revoked);
             }

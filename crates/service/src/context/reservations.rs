@@ -181,7 +181,7 @@ impl Service {
         size: UploadSize,
     ) -> Result<ReservedSpace, ServiceError> {
         let cluster = &self.stores()?.reservations;
-        let quota = self.deps.machine.read(|replica| replica.quota(tenant).stored_bytes);
+        let quota = self.deps.replica.read(|state| state.quota(tenant).stored_bytes);
         let (UploadSize::Exactly(bytes) | UploadSize::AtMost(bytes)) = size;
         // It is announced without a quota too, because the tenant may get one before the upload ends.
         let own = Reservation { upload, bytes, is_granted: quota.is_none() };

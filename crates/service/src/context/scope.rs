@@ -153,8 +153,8 @@ impl Caller {
     }
 
     /// The name of a task, [`HIDDEN_NAME`] if it is hidden, or its id if it was deleted.
-    pub(crate) fn name_by_id(&self, replica: &ClusterState, tenant: TenantId, id: TaskId) -> String {
-        match replica.task(tenant, id) {
+    pub(crate) fn name_by_id(&self, state: &ClusterState, tenant: TenantId, id: TaskId) -> String {
+        match state.task(tenant, id) {
             Some(task) => self.name_of(task).unwrap_or(HIDDEN_NAME).to_owned(),
             None => id.to_string(),
         }
@@ -224,9 +224,9 @@ impl<'a> ScopedNames<'a> {
     /// Whether a name in a stored text may be shown. The text has no id, so a visible task must have the name now.
     pub(crate) fn is_visible(self, name: &str) -> bool {
         !self.caller.is_limited()
-            || self.service.deps.machine.read(|replica| {
-                let Some(tenant) = replica.tenant_number(self.tenant()) else { return false };
-                replica.tasks_named(tenant, name).any(|task| self.caller.reaches(task))
+            || self.service.deps.replica.read(|state| {
+                let Some(tenant) = state.tenant_number(self.tenant()) else { return false };
+                state.tasks_named(tenant, name).any(|task| self.caller.reaches(task))
             })
     }
 

@@ -113,13 +113,13 @@ pub(crate) enum Presence {
 }
 
 impl Presence {
-    pub(crate) fn of(replica: &ClusterState, tenant: &str) -> Self {
-        match replica.location(tenant) {
+    pub(crate) fn of(state: &ClusterState, tenant: &str) -> Self {
+        match state.location(tenant) {
             Location::Unknown => Self::Unknown,
-            Location::Here if replica.tenant_number(tenant).is_some_and(|it| replica.is_gone(it)) => {
+            Location::Here if state.tenant_number(tenant).is_some_and(|it| state.is_gone(it)) => {
                 Self::Deleted
             }
-            Location::Here => Self::Active(replica.epoch(tenant)),
+            Location::Here => Self::Active(state.epoch(tenant)),
             Location::InTransit => Self::InTransit,
             Location::At(shard) => Self::At(shard),
         }
@@ -151,7 +151,7 @@ impl Service {
     }
 
     pub(crate) fn presence(&self, tenant: &str) -> Presence {
-        self.deps.machine.read(|replica| Presence::of(replica, tenant))
+        self.deps.replica.read(|state| Presence::of(state, tenant))
     }
 
     pub(crate) fn location_on(&self, shard: Arc<str>) -> Location {

@@ -131,7 +131,7 @@ impl Service {
     #[boxed]
     pub async fn reach_work(&self, caller: &Caller, id: ExecutionId) -> Result<(), ServiceError> {
         let task = self.task_of_execution(caller, id).await?;
-        let open = self.deps.machine.read(|replica| replica.execution(id).map(|open| open.rules.clone()));
+        let open = self.deps.replica.read(|state| state.execution(id).map(|open| open.rules.clone()));
         let task = || self.find_task(caller.tenant(), task);
         let requirement = match open {
             Some(rules) => Some(rules.requirement.clone()),

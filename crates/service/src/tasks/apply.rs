@@ -151,7 +151,7 @@ impl<'a> TaskService<'a> {
         request: &ApplyRequest<'_>,
     ) -> Result<(TaskChangeRequests, Vec<String>), TaskChangeError> {
         self.barrier().await?;
-        let seen = self.deps.machine.read(ClusterState::revisions);
+        let seen = self.deps.replica.read(ClusterState::revisions);
         let (names, fresh) = self.identify(caller, &request.tasks).await;
         let named = |name: &str| names.get(name)?.first().copied();
         let ids = request.tasks.iter().zip(&fresh);
@@ -225,7 +225,7 @@ impl<'a> TaskService<'a> {
             return Err(ServiceError::ForceRequired { losses }.into());
         }
         parts::fit_into_one(&items).map_err(ServiceError::from)?;
-        let ordered = self.deps.machine.read(|replica| super::apply_order::ordered(items, replica, caller));
+        let ordered = self.deps.replica.read(|state| super::apply_order::ordered(items, state, caller));
         let items = ordered.map_err(|cycle| ServiceError::Invalid { faults: vec![cycle] })?;
         Ok((TaskChangeRequests { items, seen, since: Since }, breakage))
     }

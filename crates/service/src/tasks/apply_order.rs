@@ -30,12 +30,12 @@ struct PlannedState<'a> {
 /// Orders the changes, or reports a cycle that they would create.
 pub(crate) fn ordered(
     items: Vec<Item>,
-    replica: &ClusterState,
+    state: &ClusterState,
     caller: &Caller,
 ) -> Result<Vec<Item>, ValidationError> {
     let tasks: Vec<TaskId> = items.iter().map(|(_, change)| change.task()).collect();
     let mut planned =
-        PlannedState { changes: tasks.iter().copied().zip(items).collect_tree(), replica, caller };
+        PlannedState { changes: tasks.iter().copied().zip(items).collect_tree(), state, caller };
     let by_trigger =
         predecessors_first(&tasks, |task| planned.after(task)).map_err(|it| planned.cycle_error(it))?;
     predecessors_first(&tasks, |task| planned.calls(task))

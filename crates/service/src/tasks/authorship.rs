@@ -28,8 +28,8 @@ pub(crate) fn label_limit(principal: &Principal) -> &[Arc<str>] {
 }
 
 /// The API key that acts as `subject` now.
-pub(crate) fn key_of<'a>(replica: &'a ClusterState, tenant: &str, subject: &str) -> Option<&'a ApiKey> {
-    replica.security().api_key_of(replica.tenant_number(tenant)?, subject)
+pub(crate) fn key_of<'a>(state: &'a ClusterState, tenant: &str, subject: &str) -> Option<&'a ApiKey> {
+    state.security().api_key_of(state.tenant_number(tenant)?, subject)
 }
 
 impl TaskService<'_> {
@@ -119,10 +119,7 @@ impl TaskService<'_> {
         definition: &Definition,
     ) -> Option<Box<Author>> {
         let previous = definition.author.as_deref();
-        self.deps
-            .machine
-            .read(|replica| with_owner_grant(replica, caller, owner, previous, author))
-            .map(Box::new)
+        self.deps.replica.read(|state| with_owner_grant(state, caller, owner, previous, author)).map(Box::new)
     }
 }
 

@@ -49,7 +49,7 @@ impl TaskService<'_> {
         changes: &TaskChangeRequests,
     ) -> Result<Changed, TaskChangeError> {
         self.may_store(caller, &Intent::ChangeTasks(changes.clone()))?;
-        let response = dry_run(&self.deps.machine, &self.client(caller, None), changes);
+        let response = dry_run(&self.deps.replica, &self.client(caller, None), changes);
         let outcome = response.map_err(ServiceError::from)?.outcome;
         let outcome = outcome.map_err(|rejection| self.without_hidden_tasks(caller, rejection));
         change_result(outcome, &named_by(changes))

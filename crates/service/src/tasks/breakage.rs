@@ -58,19 +58,19 @@ struct Dependents {
 }
 
 impl Dependents {
-    fn of(replica: &ClusterState, tenant: &str, id: TaskId) -> Option<Self> {
-        let task = replica.task(replica.tenant_number(tenant)?, id)?;
-        let timers = replica.pending_timers(task.tenant, id);
-        let open = replica.open_executions_of(task).take(CHECKED_MAX);
-        let all = replica.open_executions_of(task).filter_map(|id| replica.execution(*id));
+    fn of(state: &ClusterState, tenant: &str, id: TaskId) -> Option<Self> {
+        let task = state.task(state.tenant_number(tenant)?, id)?;
+        let timers = state.pending_timers(task.tenant, id);
+        let open = state.open_executions_of(task).take(CHECKED_MAX);
+        let all = state.open_executions_of(task).filter_map(|id| state.execution(*id));
         Some(Self {
             task: task.clone(),
-            callers: replica.calling_tasks(task.tenant, id).take(CHECKED_MAX + 1).cloned().collect(),
+            callers: state.calling_tasks(task.tenant, id).take(CHECKED_MAX + 1).cloned().collect(),
             timers: timers.iter().flat_map(|all| all.after(None)).take(CHECKED_MAX).cloned().collect(),
             timer_count: timers.map_or(0, |all| all.count()),
-            open: open.filter_map(|id| replica.executions().get(id)).cloned().collect(),
-            open_count: replica.open_count(task),
-            waiting_count: all.filter(|open| replica.is_waiting_job(open)).count(),
+            open: open.filter_map(|id| state.executions().get(id)).cloned().collect(),
+            open_count: state.open_count(task),
+            waiting_count: all.filter(|open| state.is_waiting_job(open)).count(),
         })
     }
 
@@ -387,24 +387,20 @@ impl<'a> TaskService<'a> {
     #[boxed('a)]
     async fn find_breakage(self, caller: &Caller, replacements: Replacements) -> Vec<Finding> {
         // Most changes concern tasks without dependents, and need no other thread.
-        let is_needed = |replica: &ClusterState, task: &Task| {
-            replica.open_count(task) > 0
+        let is_needed = |state: &ClusterState, task: &Task| {
+            state.open_count(task) > 0
                 || replacements[&task.id]
                     .as_ref()
                     .is_some_and(|new| new.offsets.is_some() || new.has_business_days())
                 || task.may_have_business_days()
                 || task.activity.carryover.watermarks.is_some()
-                || replica.pending_timers(task.tenant, task.id).is_some()
-                || replica.calling_tasks(task.tenant, task.id).next().is_some()
+                || state.pending_timers(task.tenant, task.id).is_some()
+                || state.calling_tasks(task.tenant, task.id).next().is_some()
         };
-        let needed: Vec<TaskId> = self.deps.machine.read(|replica| {
-            let tasks = replacements
-                .keys()
-                .filter_map(|id| replica.task(replica.tenant_number(caller.tenant())?, *id));
-            tasks
-                .filter(|task| is_needed(replica, task) && caller.reaches(task))
-                .map(|task| task.id)
-                .collect()
+        let needed: Vec<TaskId> = self.deps.replica.read(|state| {
+            let tasks =
+                replacements.keys().filter_map(|id| state.task(state.tenant_number(caller.tenant())?, *id));
+            tasks.filter(|task| is_needed(state, task) && caller.reaches(task)).map(|task| task.id).collect()
         });
         if needed.is_empty() {
             return Vec::new();
@@ -417,7 +413,7 @@ impl<'a> TaskService<'a> {
             let mut found = Vec::new();
             for id in needed {
                 let Some(dependents) =
-                    service.deps.machine.read(|replica| Dependents::of(replica, own.tenant(), id))
+                    service.deps.replica.read(|state| Dependents::of(state, own.tenant(), id))
                 else {
                     continue;
                 };

@@ -182,7 +182,7 @@ impl TaskService<'_> {
         definition: &Definition,
         pointer: &str,
     ) -> Vec<ValidationError> {
-        let Some(key) = self.deps.machine.read(|replica| key_of(replica, tenant, owner).cloned()) else {
+        let Some(key) = self.deps.replica.read(|state| key_of(state, tenant, owner).cloned()) else {
             return Vec::new();
         };
         // The service does not know custom roles. They pass here, and are checked when an attempt starts.
@@ -191,7 +191,7 @@ impl TaskService<'_> {
             fixed.unwrap_or_else(|| role_with(Permission::ALL.iter().copied()))
         };
         let previous = definition.author.as_deref();
-        let labels = self.deps.machine.read(|replica| granted_labels(replica, tenant, owner, previous));
+        let labels = self.deps.replica.read(|state| granted_labels(state, tenant, owner, previous));
         let granted = (!labels.is_empty()).then(|| role_with(std::iter::once(Permission::Read)));
         let roles = key.roles.iter().map(role).chain(granted).collect();
         let key = Principal {
@@ -244,20 +244,20 @@ impl TaskService<'_> {
 
     fn origin_of(self, execution: ExecutionId) -> Result<Origin, String> {
         let custom = self.custom_roles();
-        self.deps.machine.read(|replica| {
-            let open = replica.execution(execution).ok_or("the execution has ended")?;
-            let owner = replica.task(open.tenant, open.task).ok_or("the task was deleted")?.owner.clone();
-            let key = replica.security().api_key_of(open.tenant, &owner).cloned();
+        self.deps.replica.read(|state| {
+            let open = state.execution(execution).ok_or("the execution has ended")?;
+            let owner = state.task(open.tenant, open.task).ok_or("the task was deleted")?.owner.clone();
+            let key = state.security().api_key_of(open.tenant, &owner).cloned();
             let is_revoked = key.is_none() && owner.starts_with(API_KEY_SUBJECT);
-            if is_revoked || replica.security().is_disabled(open.tenant, &owner) {
+            if is_revoked || state.security().is_disabled(open.tenant, &owner) {
                 return Err(format!("the task's owner `{owner}` is disabled or revoked"));
             }
 
-            let tenant = replica.tenant_name(open.tenant).map(ToString::to_string).unwrap_or_default();
+            let tenant = state.tenant_name(open.tenant).map(ToString::to_string).unwrap_or_default();
             let definition = open.definition.open_definition().map_err(|error| error.to_string())?;
             let granted_labels = match &key {
                 Some(key) if key_has(key, Permission::Read, &custom) => Vec::new(),
-                _ => granted_labels(replica, &tenant, &owner, definition.author.as_deref()),
+                _ => granted_labels(state, &tenant, &owner, definition.author.as_deref()),
             };
             Ok(Origin { tenant, owner, key, granted_labels, definition })
         })
@@ -292,7 +292,7 @@ mod tests {
         node.execute(&ada, Intent::CreateTask(Box::new(draft))).await.expect("created");
         let started = node.service.task_service().start_job(&ada, TaskId(7), None).await.expect("started");
         let authorize = |parameters: Value| {
-            let mut order = node.machine.read(|state| {
+            let mut order = node.replica.read(|state| {
                 order_of(state, state.execution(started.first.id).expect("open"), 1).expect("an order")
             });
             order.action = report(&parameters);

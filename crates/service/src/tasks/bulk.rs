@@ -179,9 +179,9 @@ impl<'a> TaskService<'a> {
         let now = self.unix_millis() / SLOT_MILLIS;
         for slot in (0..=SLOTS_BACK + 1).filter_map(|back| now.checked_sub(back)) {
             let ids = derive_ids(caller, key, slot, count);
-            let exists = self.deps.machine.read(|replica| {
-                let tenant = replica.tenant_number(caller.tenant());
-                tenant.is_some_and(|tenant| ids.iter().any(|name| replica.task(tenant, *name).is_some()))
+            let exists = self.deps.replica.read(|state| {
+                let tenant = state.tenant_number(caller.tenant());
+                tenant.is_some_and(|tenant| ids.iter().any(|name| state.task(tenant, *name).is_some()))
             });
             if exists {
                 return Ok(Some(ids));
@@ -195,7 +195,7 @@ impl<'a> TaskService<'a> {
     /// after the commit.
     async fn await_created(self, caller: &Caller, ids: &[TaskId]) -> Result<(), ServiceError> {
         let Some(last) = ids.last() else { return Ok(()) };
-        let mut applied = self.deps.machine.watch_applied();
+        let mut applied = self.deps.replica.watch_applied();
         let created = async {
             while self.find_task(caller.tenant(), *last).is_none() {
                 if applied.changed().await.is_err() {

@@ -94,9 +94,9 @@ impl<'a> TaskService<'a> {
     pub(crate) async fn tasks_named(self, caller: &Caller, names: BTreeSet<String>) -> TaskNames {
         let mut resolved = TaskNames::new();
         for name in names {
-            let mut found: Vec<TaskId> = self.deps.machine.read(|replica| {
-                let tenant = replica.tenant_number(caller.tenant());
-                let tasks = tenant.into_iter().flat_map(|tenant| replica.tasks_named(tenant, &name));
+            let mut found: Vec<TaskId> = self.deps.replica.read(|state| {
+                let tenant = state.tenant_number(caller.tenant());
+                let tasks = tenant.into_iter().flat_map(|tenant| state.tasks_named(tenant, &name));
                 tasks.filter(|task| caller.reaches(task)).map(|task| task.id).take(CANDIDATES_MAX).collect()
             });
             found.sort_unstable();
@@ -123,7 +123,7 @@ impl<'a> TaskService<'a> {
         caller.may_on_some_tasks(Permission::CreateTasks)?;
         let caller = Caller { idempotency: None, consistency: Consistency::Linearizable, ..caller.clone() };
         for _ in 0..PUT_ATTEMPTS_MAX {
-            let seen = self.deps.machine.read(ClusterState::revisions);
+            let seen = self.deps.replica.read(ClusterState::revisions);
             let put = match self.task_named(&caller, name).await {
                 Ok(id) => {
                     self.replace_named(&caller, id, expected_version, node).await.map(|task| (false, task))

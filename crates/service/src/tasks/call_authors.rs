@@ -42,13 +42,13 @@ fn as_author(principal: &Principal) -> Box<CallAuthor> {
 
 /// An author with the key and the grants that they have now; `None` if they are disabled or revoked.
 fn as_principal(
-    replica: &ClusterState,
+    state: &ClusterState,
     tenant: &str,
     author: &CallAuthor,
     custom: &CustomRoles,
 ) -> Option<Principal> {
-    let number = replica.tenant_number(tenant)?;
-    let security = replica.security();
+    let number = state.tenant_number(tenant)?;
+    let security = state.security();
     let key = security.api_key_of(number, &author.subject);
     let is_revoked = key.is_none() && author.subject.starts_with(API_KEY_SUBJECT);
     if is_revoked || security.is_disabled(number, &author.subject.as_str().into()) {
@@ -82,7 +82,7 @@ impl TaskService<'_> {
         let mut author = CallAuthor::default();
         subject.clone_into(&mut author.subject);
         let custom = self.custom_roles();
-        self.deps.machine.read(|replica| as_principal(replica, tenant, &author, &custom))
+        self.deps.replica.read(|state| as_principal(state, tenant, &author, &custom))
     }
 
     /// Sets the authors of the calls in a definition that replaces `present`.
@@ -115,8 +115,8 @@ impl TaskService<'_> {
                 (is_author || owner == subject)
                     && self
                         .deps
-                        .machine
-                        .read(|replica| self.check_author(replica, caller.tenant(), call))
+                        .replica
+                        .read(|state| self.check_author(state, caller.tenant(), call))
                         .is_err()
             } else {
                 is_author
@@ -128,12 +128,7 @@ impl TaskService<'_> {
     }
 
     /// Checks that the author of a call could save it now.
-    pub(crate) fn check_author(
-        self,
-        replica: &ClusterState,
-        tenant: &str,
-        call: &Call,
-    ) -> Result<(), String> {
+    pub(crate) fn check_author(self, state: &ClusterState, tenant: &str, call: &Call) -> Result<(), String> {
         let Some(author) = &call.author else { return Ok(()) };
         let refusal = |reason: &str| {
             format!(
@@ -143,7 +138,7 @@ impl TaskService<'_> {
         };
 
         let custom = self.custom_roles();
-        let principal = as_principal(replica, tenant, author, &custom)
+        let principal = as_principal(state, tenant, author, &custom)
             .ok_or_else(|| refusal("is disabled or revoked, and may not start the called task"))?;
         let caller = Caller {
             principal,
@@ -152,7 +147,7 @@ impl TaskService<'_> {
             consistency: Consistency::Local,
         };
 
-        let task = replica.tenant_number(tenant).and_then(|tenant| replica.task(tenant, call.task));
+        let task = state.tenant_number(tenant).and_then(|tenant| state.task(tenant, call.task));
         let task = task.ok_or("the called task was deleted")?;
         if !caller.reaches(task) || caller.may_start(StartSource::Call, task).is_err() {
             return Err(refusal("may no longer start the called task"));

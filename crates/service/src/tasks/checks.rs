@@ -247,7 +247,7 @@ impl<'a> TaskService<'a> {
     }
 
     pub(crate) fn programs_offered(self) -> ProgramsOffered {
-        self.deps.machine.read(|replica| ProgramsOffered::by(replica.workers()))
+        self.deps.replica.read(|state| ProgramsOffered::by(state.workers()))
     }
 
     /// Validates a replacement for a task's definition.

@@ -36,14 +36,12 @@ pub struct TaskCondition {
 }
 
 impl TaskCondition {
-    pub(super) fn of(task: &Task, replica: &ClusterState) -> Self {
+    pub(super) fn of(task: &Task, state: &ClusterState) -> Self {
         let mut condition = Self { is_failing: task.failures > 0, ..Self::default() };
-        for open in open_work(task, replica) {
+        for open in open_work(task, state) {
             match open.stage {
                 Stage::Running(_) => condition.is_running = true,
-                Stage::RunningSteps { .. } => {
-                    condition.is_running |= blocked_step(open.id, replica).is_none()
-                }
+                Stage::RunningSteps { .. } => condition.is_running |= blocked_step(open.id, state).is_none(),
                 Stage::Held | Stage::Queued | Stage::Retrying { .. } => condition.is_waiting = true,
             }
         }
@@ -59,20 +57,19 @@ impl TaskCondition {
     }
 }
 
-fn open_steps(run: ExecutionId, replica: &ClusterState) -> impl Iterator<Item = ExecutionId> {
-    replica.workflow_run(run).into_iter().flat_map(WorkflowRun::open_steps)
+fn open_steps(run: ExecutionId, state: &ClusterState) -> impl Iterator<Item = ExecutionId> {
+    state.workflow_run(run).into_iter().flat_map(WorkflowRun::open_steps)
 }
 
-fn open_work<'a>(task: &'a Task, replica: &'a ClusterState) -> impl Iterator<Item = &'a Execution> {
-    let ids = replica
-        .open_executions_of(task)
-        .flat_map(move |id| std::iter::once(*id).chain(open_steps(*id, replica)));
-    ids.take(INSPECTED_MAX).filter_map(move |id| replica.execution(id).map(|open| &**open))
+fn open_work<'a>(task: &'a Task, state: &'a ClusterState) -> impl Iterator<Item = &'a Execution> {
+    let ids =
+        state.open_executions_of(task).flat_map(move |id| std::iter::once(*id).chain(open_steps(*id, state)));
+    ids.take(INSPECTED_MAX).filter_map(move |id| state.execution(id).map(|open| &**open))
 }
 
 /// The first open step of a run in which no step is running.
-pub(crate) fn blocked_step(run: ExecutionId, replica: &ClusterState) -> Option<&Execution> {
-    let steps = || open_steps(run, replica).take(INSPECTED_MAX).filter_map(move |id| replica.execution(id));
+pub(crate) fn blocked_step(run: ExecutionId, state: &ClusterState) -> Option<&Execution> {
+    let steps = || open_steps(run, state).take(INSPECTED_MAX).filter_map(move |id| state.execution(id));
     let is_running = steps().any(|step| matches!(step.stage, Stage::Running(_)));
     steps().next().filter(|_| !is_running).map(|step| &**step)
 }
@@ -88,9 +85,9 @@ impl TaskService<'_> {
     /// The condition of a task that the caller has already read. While the ledger is catching up, only its executions count.
     #[must_use]
     pub fn condition(self, caller: &Caller, id: TaskId) -> TaskCondition {
-        let found = self.deps.machine.read(|replica| {
-            let task = replica.task(replica.tenant_number(caller.tenant())?, id)?;
-            Some((TaskCondition::of(task, replica), task.activity.last_execution))
+        let found = self.deps.replica.read(|state| {
+            let task = state.task(state.tenant_number(caller.tenant())?, id)?;
+            Some((TaskCondition::of(task, state), task.activity.last_execution))
         });
         let Some((mut condition, last)) = found else { return TaskCondition::default() };
 
@@ -104,18 +101,18 @@ impl TaskService<'_> {
     /// Why an execution that the caller has already read is waiting; `None` if it runs or has ended.
     #[must_use]
     pub fn wait_reason(self, caller: &Caller, id: ExecutionId) -> Option<String> {
-        self.deps.machine.read(|replica| {
-            waiting_for(caller, replica.execution(id)?, replica)
-                .or_else(|| waiting_for(caller, blocked_step(id, replica)?, replica))
+        self.deps.replica.read(|state| {
+            waiting_for(caller, state.execution(id)?, state)
+                .or_else(|| waiting_for(caller, blocked_step(id, state)?, state))
         })
     }
 
     /// Whether an execution has a [`Self::wait_reason`].
     #[must_use]
     pub fn has_wait_reason(self, id: ExecutionId) -> bool {
-        self.deps.machine.read(|replica| {
-            replica.execution(id).is_some_and(|open| is_waiting(open, replica))
-                || blocked_step(id, replica).is_some_and(|step| is_waiting(step, replica))
+        self.deps.replica.read(|state| {
+            state.execution(id).is_some_and(|open| is_waiting(open, state))
+                || blocked_step(id, state).is_some_and(|step| is_waiting(step, state))
         })
     }
 
@@ -125,10 +122,10 @@ impl TaskService<'_> {
     pub fn unserved(self, caller: &Caller, ids: &[TaskId]) -> BTreeMap<TaskId, String> {
         let now = self.now();
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return BTreeMap::new() };
-        self.deps.machine.read(|replica| {
-            let leased = replica.leased().filter(|open| open.tenant == tenant);
+        self.deps.replica.read(|state| {
+            let leased = state.leased().filter(|open| open.tenant == tenant);
             let served: BTreeSet<&str> = leased.filter_map(|open| queue_of(open)).collect_tree();
-            let explain = |open: &Execution| match queued(open, replica) {
+            let explain = |open: &Execution| match queued(open, state) {
                 ("no_worker" | "host_unknown" | "host_offline" | "host_not_allowed", detail) => Some(detail),
                 ("queue", _) if now.since(open.queued_at) >= UNSERVED_AFTER => {
                     let queue = queue_of(open).filter(|queue| !served.contains(queue))?;
@@ -137,12 +134,12 @@ impl TaskService<'_> {
                 _ => None,
             };
             let of_task = |id: &TaskId| {
-                let work = open_work(replica.task(tenant, *id)?, replica);
+                let work = open_work(state.task(tenant, *id)?, state);
                 Some((*id, work.filter(|open| matches!(open.stage, Stage::Queued)).find_map(explain)?))
             };
             // A monitor waits for a ping, not for a worker.
             ids.iter()
-                .filter(|id| replica.monitors().get(tenant, **id).is_none())
+                .filter(|id| state.monitors().get(tenant, **id).is_none())
                 .filter_map(of_task)
                 .collect_tree()
         })

@@ -95,15 +95,14 @@ impl TaskService<'_> {
 
     /// The tasks that depend on the dates of a task, or of one that runs after it.
     fn date_dependents(self, caller: &Caller, id: TaskId) -> BTreeSet<TaskId> {
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             let mut dependents = BTreeSet::new();
-            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return dependents };
+            let Some(tenant) = state.tenant_number(caller.tenant()) else { return dependents };
             let mut seen = BTreeSet::new();
             let mut pending = vec![id];
             while let Some(task) = pending.pop() {
-                dependents.extend(replica.date_dependents(tenant, task).map(|task| task.id));
-                pending
-                    .extend(replica.chains().graph().successors(tenant, task).filter(|it| seen.insert(*it)));
+                dependents.extend(state.date_dependents(tenant, task).map(|task| task.id));
+                pending.extend(state.chains().graph().successors(tenant, task).filter(|it| seen.insert(*it)));
             }
             dependents
         })

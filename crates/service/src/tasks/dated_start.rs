@@ -45,10 +45,10 @@ impl TaskService<'_> {
     /// Gives the jobs of a start without `date` the task's current business date. The state knows it for a task without a zone.
     pub(super) fn date_jobs(self, task: &Task, jobs: &mut [NewJob]) -> Result<(), ServiceError> {
         let may_have_zone = task.rules.timing != Timing::Unscheduled || task.rules.chained().is_some();
-        if may_have_zone && self.deps.machine.supports(Capability::RunRoles) {
+        if may_have_zone && self.deps.replica.supports(Capability::RunRoles) {
             let definition = task.definition.open_definition()?;
             let today =
-                self.deps.machine.read(|it| it.dating_clock(task.tenant, &definition)).date(self.now());
+                self.deps.replica.read(|it| it.dating_clock(task.tenant, &definition)).date(self.now());
             jobs.iter_mut().for_each(|job| job.role.dates = Some(today.into()));
         }
         Ok(())
@@ -63,9 +63,10 @@ impl TaskService<'_> {
         date: Day,
     ) -> Result<DateOfTask, ServiceError> {
         let now = self.now();
-        let (clock, calendars) = self.deps.machine.read(|replica| {
-            (replica.dating_clock(task.tenant, definition), replica.calendars().named_by(task))
-        });
+        let (clock, calendars) = self
+            .deps
+            .replica
+            .read(|state| (state.dating_clock(task.tenant, definition), state.calendars().named_by(task)));
         let today = clock.date(now);
         if date > today {
             let detail = format!("must not be after the task's current business date, which is {today}");
@@ -148,7 +149,7 @@ impl TaskService<'_> {
             return Ok(Some(invalid("/again", detail)));
         }
         let refusal = self.guard_date(task, &work, start.replaces == Some(true), job, as_of);
-        if !self.deps.machine.supports(Capability::RunRoles) {
+        if !self.deps.replica.supports(Capability::RunRoles) {
             // Such a format tells an extra run from the occurrence only by its time.
             job.scheduled_at = Some(work.at.plus(Span(u64::from(job.role.kind == RunKind::Extra))));
             job.role = RunRole::default();

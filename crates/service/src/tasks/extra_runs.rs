@@ -12,8 +12,8 @@ impl TaskService<'_> {
         !role.is_regular()
             && self
                 .deps
-                .machine
-                .read(|replica| replica.task(run.tenant, run.task).is_some_and(|it| it.rules.ignores(role)))
+                .replica
+                .read(|state| state.task(run.tenant, run.task).is_some_and(|it| it.rules.ignores(role)))
     }
 
     /// As [`Self::ignores_run`]. A run that cannot be read counts.

@@ -45,10 +45,10 @@ impl PauseEffect {
 }
 
 /// What keeps the executions of a task from beginning.
-fn hold_of(task: &Task, replica: &ClusterState) -> Option<Hold> {
+fn hold_of(task: &Task, state: &ClusterState) -> Option<Hold> {
     let frozen =
-        || replica.closed_calendar(task).map(|(name, until)| Hold::Calendar { name: name.clone(), until });
-    replica.is_held(task).then_some(Hold::Paused).or_else(frozen)
+        || state.closed_calendar(task).map(|(name, until)| Hold::Calendar { name: name.clone(), until });
+    state.is_held(task).then_some(Hold::Paused).or_else(frozen)
 }
 
 impl<'a> TaskService<'a> {
@@ -80,30 +80,30 @@ impl<'a> TaskService<'a> {
             return None;
         }
         self.deps
-            .machine
-            .read(|replica| hold_of(replica.task(replica.tenant_number(&view.tenant)?, view.id)?, replica))
+            .replica
+            .read(|state| hold_of(state.task(state.tenant_number(&view.tenant)?, view.id)?, state))
     }
 
     /// What the work of an open run would wait for after an approval.
     #[must_use]
     pub fn hold_after_approval(self, run: ExecutionId) -> Option<Hold> {
-        self.deps.machine.read(|replica| replica.hold_after_wait(replica.execution(run)?))
+        self.deps.replica.read(|state| state.hold_after_wait(state.execution(run)?))
     }
 
     /// The effect of a task's pause; `None` if it has none, or if more than `visits_max` executions would have to be read.
     #[must_use]
     pub fn pause_effect(self, view: &TaskView, visits_max: usize) -> Option<PauseEffect> {
         view.paused?;
-        self.deps.machine.read(|replica| {
-            let task = replica.task(replica.tenant_number(&view.tenant)?, view.id)?;
-            let count = replica.open_count(task);
-            if !replica.is_held(task) {
+        self.deps.replica.read(|state| {
+            let task = state.task(state.tenant_number(&view.tenant)?, view.id)?;
+            let count = state.open_count(task);
+            if !state.is_held(task) {
                 return Some(PauseEffect { held: 0, continuing: count });
             }
 
-            let open = replica.open_executions_of(task).filter_map(|id| replica.execution(*id));
+            let open = state.open_executions_of(task).filter_map(|id| state.execution(*id));
             let continues = |open: &&Arc<Execution>| {
-                open.has_begun() && replica.hold_on(open).or(replica.hold_on_run(open)).is_none()
+                open.has_begun() && state.hold_on(open).or(state.hold_on_run(open)).is_none()
             };
             let continuing = (count <= visits_max).then(|| open.filter(continues).count())?;
             Some(PauseEffect { held: count - continuing, continuing })
@@ -118,12 +118,14 @@ impl<'a> TaskService<'a> {
         replacement: &mut ValidatedTask,
         pointer: &str,
     ) -> Result<(), Vec<ValidationError>> {
-        self.deps.machine.read(|replica| {
-            replacement.state.take_if(|state| *state == RequestedState::Active && replica.is_held(task));
+        self.deps.replica.read(|cluster_state| {
+            replacement
+                .state
+                .take_if(|state| *state == RequestedState::Active && cluster_state.is_held(task));
 
             let is_kept = |name: &str| replacement.definition.calendars.iter().any(|kept| kept == name);
             let is_closed = |name: &Arc<str>| {
-                replica.calendar_state(task.tenant, name).is_some_and(|state| !state.is_open)
+                cluster_state.calendar_state(task.tenant, name).is_some_and(|state| !state.is_open)
             };
             match task.rules.calendars.iter().find(|name| !is_kept(name) && is_closed(name)) {
                 Some(name) if caller.may_override_calendars().is_err() => Err(vec![ValidationError {

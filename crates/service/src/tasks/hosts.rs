@@ -52,11 +52,11 @@ fn refused(agents: &[&Arc<Agent>], work: &Requirement) -> String {
 pub(super) fn obstacle(
     tenant: TenantId,
     needs: &HostRequirement,
-    replica: &ClusterState,
+    cluster_state: &ClusterState,
 ) -> Option<(&'static str, String)> {
     // A `finally` step goes elsewhere only once the host of its workspace is lost.
     let mut narrowed = needs.clone();
-    if let Some(host) = needs.workspace_host().filter(|_| !replica.has_lost_workspace(tenant, needs)) {
+    if let Some(host) = needs.workspace_host().filter(|_| !cluster_state.has_lost_workspace(tenant, needs)) {
         narrowed.selector.get_or_insert_default().names = [host.clone()].into();
     }
 
@@ -67,17 +67,18 @@ pub(super) fn obstacle(
         (None, Some(selector)) => format!("every host that matches {} is {state}", described(selector)),
         (None, None) => format!("every node is {state}"),
     };
-    let available = replica.queue().available_hosts(tenant, needs).filter_map(|id| replica.agents().get(id));
+    let available =
+        cluster_state.queue().available_hosts(tenant, needs).filter_map(|id| cluster_state.agents().get(id));
     let available: Vec<&Arc<Agent>> = available.collect();
     if available.is_empty() {
         // A node registers as a host only once it has work as one.
-        let known = registered(Some(tenant), selector?, replica);
+        let known = registered(Some(tenant), selector?, cluster_state);
         let online = known.iter().filter(|agent| agent.is_online).count();
         return Some(match (known.len(), online) {
             (0, _) if names_a_node(selector?) => return None,
             (0, _) => ("host_unknown", format!("no host matches {}", described(selector?))),
             (_, 0) => ("host_offline", subject("offline")),
-            _ if has_unfit(tenant, needs, replica) => (
+            _ if has_unfit(tenant, needs, cluster_state) => (
                 "host_offline",
                 subject("stopped, unresponsive or unable to start work: see `escapement agent list`"),
             ),
@@ -105,16 +106,16 @@ pub(super) fn obstacle(
 }
 
 /// Whether the instance of a matching host takes no work.
-fn has_unfit(tenant: TenantId, needs: &HostRequirement, replica: &ClusterState) -> bool {
+fn has_unfit(tenant: TenantId, needs: &HostRequirement, state: &ClusterState) -> bool {
     [tenant, TenantId::CLUSTER].into_iter().any(|owner| {
         let mut matching =
-            replica.agents().of(owner).filter(|(name, agent)| needs.matches(name, &agent.labels));
-        matching.any(|(name, _)| replica.instances(&(owner, name.clone())).is_some_and(|it| !it.takes_work()))
+            state.agents().of(owner).filter(|(name, agent)| needs.matches(name, &agent.labels));
+        matching.any(|(name, _)| state.instances(&(owner, name.clone())).is_some_and(|it| !it.takes_work()))
     })
 }
 
 /// Warns of `hosts` that match no host, name an unknown one, or select only hosts that do not allow the action.
-pub(crate) fn host_warnings(tenant: &str, definition: &Definition, replica: &ClusterState) -> Vec<String> {
+pub(crate) fn host_warnings(tenant: &str, definition: &Definition, state: &ClusterState) -> Vec<String> {
     let steps = definition.action.steps();
     if definition.hosts.is_none() && steps.iter().all(|step| step.hosts.is_none()) {
         return Vec::new();
@@ -132,10 +133,10 @@ pub(crate) fn host_warnings(tenant: &str, definition: &Definition, replica: &Clu
     } else {
         vec![("/hosts".to_owned(), SchedulingRules::of(definition).requirement)]
     };
-    let tenant = replica.tenant_number(tenant);
+    let tenant = state.tenant_number(tenant);
     let mut warnings = Vec::new();
     for (place, requirement) in &placed {
-        let found = requirement.host().and_then(|needs| warning(tenant, needs, replica));
+        let found = requirement.host().and_then(|needs| warning(tenant, needs, state));
         let found = found.map(|detail| format!("{place}: {detail}"));
         if let Some(found) = found.filter(|found| !warnings.contains(found)) {
             warnings.push(found);
@@ -144,16 +145,16 @@ pub(crate) fn host_warnings(tenant: &str, definition: &Definition, replica: &Clu
     warnings
 }
 
-fn warning(tenant: Option<TenantId>, needs: &HostRequirement, replica: &ClusterState) -> Option<String> {
+fn warning(tenant: Option<TenantId>, needs: &HostRequirement, state: &ClusterState) -> Option<String> {
     let selector = needs.selector.as_ref()?;
-    let known = registered(tenant, selector, replica);
+    let known = registered(tenant, selector, state);
     if known.is_empty() && !names_a_node(selector) {
         return Some(format!(
             "no host matches {} yet; `escapement agent list` shows the hosts",
             described(selector)
         ));
     }
-    let is_unknown = |name: &&Arc<str>| !is_node_host(name) && find(tenant, name, replica).is_none();
+    let is_unknown = |name: &&Arc<str>| !is_node_host(name) && find(tenant, name, state).is_none();
     let unknown: Vec<&Arc<str>> = selector.names.iter().filter(is_unknown).collect();
     if !unknown.is_empty() {
         return Some(format!("there is no host {} yet", listed(&unknown)));
@@ -172,22 +173,21 @@ fn warning(tenant: Option<TenantId>, needs: &HostRequirement, replica: &ClusterS
 fn registered<'a>(
     tenant: Option<TenantId>,
     selector: &HostSelector,
-    replica: &'a ClusterState,
+    state: &'a ClusterState,
 ) -> Vec<&'a Arc<Agent>> {
     if !selector.names.is_empty() {
-        let matching = |name: &Arc<str>| {
-            find(tenant, name, replica).filter(|agent| selector.matches(name, &agent.labels))
-        };
+        let matching =
+            |name: &Arc<str>| find(tenant, name, state).filter(|agent| selector.matches(name, &agent.labels));
         return selector.names.iter().filter_map(matching).collect();
     }
-    let all = tenant.into_iter().chain([TenantId::CLUSTER]).flat_map(|owner| replica.agents().of(owner));
+    let all = tenant.into_iter().chain([TenantId::CLUSTER]).flat_map(|owner| state.agents().of(owner));
     let matching = all.filter(|(name, agent)| !agent.is_revoked && selector.matches(name, &agent.labels));
     matching.map(|(_, agent)| agent).collect()
 }
 
-fn find<'a>(tenant: Option<TenantId>, name: &Arc<str>, replica: &'a ClusterState) -> Option<&'a Arc<Agent>> {
+fn find<'a>(tenant: Option<TenantId>, name: &Arc<str>, state: &'a ClusterState) -> Option<&'a Arc<Agent>> {
     let id = agent_id(tenant.unwrap_or(TenantId::CLUSTER), name);
-    replica.agents().get(&id).filter(|agent| !agent.is_revoked)
+    state.agents().get(&id).filter(|agent| !agent.is_revoked)
 }
 
 fn names_a_node(selector: &HostSelector) -> bool {

@@ -192,16 +192,16 @@ impl<'a> TaskService<'a> {
         wanted: usize,
         found: &mut Vec<(Task, Vec<Arc<Calendar>>)>,
     ) -> Option<TaskId> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            let agent = host.and_then(|host| replica.agents().get(&agent_id(tenant, &host.into())));
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant())?;
+            let agent = host.and_then(|host| state.agents().get(&agent_id(tenant, &host.into())));
             let batch = if host.is_some() { HOST_SCAN_BATCH } else { SCAN_BATCH };
-            replica.scan_candidates(tenant, after, &filter.wanted(), batch, |task| {
+            state.scan_candidates(tenant, after, &filter.wanted(), batch, |task| {
                 if filter.fits(task)
                     && caller.reaches(task)
                     && host.is_none_or(|host| selects(task, host, agent))
                 {
-                    found.push((task.clone(), replica.calendars().named_by(task)));
+                    found.push((task.clone(), state.calendars().named_by(task)));
                 }
                 found.len() < wanted
             })

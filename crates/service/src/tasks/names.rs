@@ -29,21 +29,18 @@ impl TaskService<'_> {
 
         let tenant = self.tenant_number(caller.tenant())?;
         let is_monitor = grace_of(&SchedulingRules::of(definition)).is_some();
-        let has_hidden_slug = |replica: &ClusterState| {
-            let monitors = Vec::from_iter(replica.monitors().with_slug(tenant, &slug_of(name)));
+        let has_hidden_slug = |state: &ClusterState| {
+            let monitors = Vec::from_iter(state.monitors().with_slug(tenant, &slug_of(name)));
             replaced.is_none_or(|id| !monitors.contains(&id))
-                && monitors
-                    .iter()
-                    .filter_map(|id| replica.task(tenant, *id))
-                    .any(|task| !caller.reaches(task))
+                && monitors.iter().filter_map(|id| state.task(tenant, *id)).any(|task| !caller.reaches(task))
         };
-        let has_hidden_namesake = |replica: &ClusterState| {
-            replaced.is_none_or(|id| !replica.tasks_named(tenant, name).any(|task| task.id == id))
-                && replica.tasks_named(tenant, name).any(|task| !caller.reaches(task))
+        let has_hidden_namesake = |state: &ClusterState| {
+            replaced.is_none_or(|id| !state.tasks_named(tenant, name).any(|task| task.id == id))
+                && state.tasks_named(tenant, name).any(|task| !caller.reaches(task))
         };
-        let taken = if self.deps.machine.read(has_hidden_namesake) {
+        let taken = if self.deps.replica.read(has_hidden_namesake) {
             "name"
-        } else if is_monitor && self.deps.machine.read(has_hidden_slug) {
+        } else if is_monitor && self.deps.replica.read(has_hidden_slug) {
             "slug"
         } else {
             return None;

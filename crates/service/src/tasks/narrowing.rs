@@ -91,12 +91,12 @@ impl TaskService<'_> {
             return Err("no step runs on the task's `hosts`, and a step's own cannot be narrowed".into());
         }
 
-        let labels: BTreeMap<Arc<str>, Arc<Labels>> = self.deps.machine.read(|replica| {
+        let labels: BTreeMap<Arc<str>, Arc<Labels>> = self.deps.replica.read(|state| {
             let labelled = |name: Arc<str>| {
-                let agent = replica.agents().get(&agent_id(tenant, &name)).filter(|agent| !agent.is_revoked);
+                let agent = state.agents().get(&agent_id(tenant, &name)).filter(|agent| !agent.is_revoked);
                 (name, agent.map(|agent| agent.labels.clone()).unwrap_or_default())
             };
-            replica.hosts_matching(tenant, &hosts.selector).into_iter().map(labelled).collect_tree()
+            state.hosts_matching(tenant, &hosts.selector).into_iter().map(labelled).collect_tree()
         });
 
         let mut required_by = BTreeMap::new();
@@ -123,8 +123,7 @@ impl TaskService<'_> {
                     continue;
                 }
                 // A call of a deleted or unreadable task fails, and runs nowhere.
-                let sealed =
-                    self.deps.machine.read(|replica| Some(replica.task(tenant, id)?.definition.clone()));
+                let sealed = self.deps.replica.read(|state| Some(state.task(tenant, id)?.definition.clone()));
                 let Some(called) = sealed.and_then(|sealed| sealed.open_definition().ok()) else { continue };
                 let called_steps = called.action.steps();
                 for hosts in called_steps.iter().flat_map(|it| &it.hosts).chain(&called.hosts) {

@@ -47,10 +47,8 @@ impl TaskService<'_> {
             }
         }
         let rules = SchedulingRules::of(definition);
-        let limit = self
-            .deps
-            .machine
-            .read(|replica| replica.limit_on(replica.tenant_number(caller.tenant())?, &rules));
+        let limit =
+            self.deps.replica.read(|state| state.limit_on(state.tenant_number(caller.tenant())?, &rules));
         errors.extend(limit.map(|limit| ValidationError {
             pointer: format!("{pointer}/offline"),
             detail: format!(
@@ -66,8 +64,8 @@ impl TaskService<'_> {
         // Most tasks have none, and a page of them should not take the lock for each.
         task.activity.lent.as_ref()?;
         let now = self.now();
-        self.deps.machine.read(|replica| {
-            let (host, loan) = replica.loan_of(task)?;
+        self.deps.replica.read(|state| {
+            let (host, loan) = state.loan_of(task)?;
             Some(LoanView {
                 host: host.clone(),
                 until: loan.until,
@@ -80,16 +78,16 @@ impl TaskService<'_> {
     /// Why nothing can be lent of a task with `offline`.
     pub(super) fn no_loan_reason(self, task: &Task) -> Option<String> {
         let obstacle =
-            task.rules.offline.and_then(|_| self.deps.machine.read(|replica| replica.loan_obstacle(task)));
+            task.rules.offline.and_then(|_| self.deps.replica.read(|state| state.loan_obstacle(task)));
         obstacle.map(|obstacle| obstacle.to_string())
     }
 
     /// Warns that a change of a task will wait for its loan, if the holder is offline.
     pub(super) fn recall_warning(self, caller: &Caller, id: TaskId) -> Option<String> {
-        self.deps.machine.read(|replica| {
-            let task = replica.task(replica.tenant_number(caller.tenant())?, id)?;
-            let (host, loan) = replica.loan_of(task)?;
-            let agent = replica.agents().get(&(task.tenant, host.clone()))?;
+        self.deps.replica.read(|state| {
+            let task = state.task(state.tenant_number(caller.tenant())?, id)?;
+            let (host, loan) = state.loan_of(task)?;
+            let agent = state.agents().get(&(task.tenant, host.clone()))?;
             (!agent.is_online).then(|| {
                 format!(
                     "the host `{host}` is offline: the change takes effect when it has returned its loan, which \

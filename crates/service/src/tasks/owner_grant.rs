@@ -16,7 +16,7 @@ use crate::tasks::authorship::label_limit;
 
 /// The labels of the grant under which the owner holds a definition; none if their own roles allowed it.
 pub(crate) fn granted_labels(
-    replica: &ClusterState,
+    state: &ClusterState,
     tenant: &str,
     owner: &str,
     author: Option<&Author>,
@@ -27,17 +27,17 @@ pub(crate) fn granted_labels(
     } else {
         author.owner_labels().map(Arc::from).collect()
     };
-    still_granted(replica, tenant, owner, recorded)
+    still_granted(state, tenant, owner, recorded)
 }
 
 /// An API key's tasks have its current rights, so its labels count only while it has a grant on them.
-fn still_granted(replica: &ClusterState, tenant: &str, owner: &str, labels: Vec<Arc<str>>) -> Vec<Arc<str>> {
+fn still_granted(state: &ClusterState, tenant: &str, owner: &str, labels: Vec<Arc<str>>) -> Vec<Arc<str>> {
     if labels.is_empty() || !owner.starts_with(API_KEY_SUBJECT) {
         return labels;
     }
 
     let grants =
-        replica.tenant_number(tenant).into_iter().flat_map(|tenant| replica.security().grants_of(tenant));
+        state.tenant_number(tenant).into_iter().flat_map(|tenant| state.security().grants_of(tenant));
     let own: Vec<_> = grants
         .map(|(_, stored)| &stored.grant)
         .filter(|grant| grant.is_for(owner, &[]) && grant.labels.iter().all(|label| labels.contains(label)))
@@ -48,16 +48,16 @@ fn still_granted(replica: &ClusterState, tenant: &str, owner: &str, labels: Vec<
 /// Adds the owner's grant to the author that replaces `previous`. Every kind of action keeps it, because a rollback can
 /// bring back one that needs it.
 pub(crate) fn with_owner_grant(
-    replica: &ClusterState,
+    state: &ClusterState,
     caller: &Caller,
     owner: &str,
     previous: Option<&Author>,
     author: Option<Author>,
 ) -> Option<Author> {
     let labels = if caller.principal.subject == owner {
-        still_granted(replica, caller.tenant(), owner, label_limit(&caller.principal).to_vec())
+        still_granted(state, caller.tenant(), owner, label_limit(&caller.principal).to_vec())
     } else {
-        granted_labels(replica, caller.tenant(), owner, previous)
+        granted_labels(state, caller.tenant(), owner, previous)
     };
 
     let Some(mut author) = author else {

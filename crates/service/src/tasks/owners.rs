@@ -47,7 +47,7 @@ impl<'a> TaskService<'a> {
 
         let mut found = Vec::new();
         let chunk_at =
-            |index: usize| self.deps.machine.read(|state| state.tasks().chunks().get(index).cloned());
+            |index: usize| self.deps.replica.read(|state| state.tasks().chunks().get(index).cloned());
         for chunk in (0..).map_while(chunk_at) {
             let owned =
                 chunk.0.iter().flatten().filter(|it| Some(it.tenant) == tenant && *it.owner == *owner);

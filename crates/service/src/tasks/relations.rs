@@ -112,9 +112,9 @@ impl TaskService<'_> {
         let mut after = None;
         loop {
             let mut started = Vec::new();
-            after = self.deps.machine.read(|replica| {
-                let tenant = replica.tenant_number(caller.tenant())?;
-                replica.scan_candidates(tenant, after, &BloomQuery::default(), SCAN_BATCH, |task| {
+            after = self.deps.replica.read(|state| {
+                let tenant = state.tenant_number(caller.tenant())?;
+                state.scan_candidates(tenant, after, &BloomQuery::default(), SCAN_BATCH, |task| {
                     let mut events = task.rules.listens.iter().flat_map(|listens| listens.all());
                     if events.any(|listening| may_publish(event, &listening.name)) {
                         started.push(task.id);
@@ -139,9 +139,9 @@ impl TaskService<'_> {
     }
 
     fn anonymous_hooks(self, caller: &Caller) -> Vec<AnonymousHook> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let hooks = tenant.into_iter().flat_map(|tenant| replica.hooks().of(tenant));
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let hooks = tenant.into_iter().flat_map(|tenant| state.hooks().of(tenant));
             let anonymous = hooks.filter(|(_, stored)| stored.hook.sender.is_none());
             anonymous
                 .map(|(name, stored)| AnonymousHook {

@@ -47,7 +47,7 @@ fn unprepared(reason: impl std::fmt::Display) -> ServiceError {
 
 impl TaskService<'_> {
     fn open_key(self, tenant: &str, name: &str) -> Result<Vault, String> {
-        let source = secret_source(self.deps.machine.clone(), self.vault().clone());
+        let source = secret_source(self.deps.replica.clone(), self.vault().clone());
         Vault::parse(&source(tenant, name)?).map_err(|error| error.to_string())
     }
 
@@ -55,8 +55,8 @@ impl TaskService<'_> {
     async fn current_key(self, caller: &Caller) -> Result<String, ServiceError> {
         let master = self.vault().key_ids().first().copied().ok_or_else(|| unprepared(VaultError::NoKey))?;
         let prefix = format!("{KEY_PREFIX}{master}:");
-        let stored = self.deps.machine.read(|replica| {
-            let mut secrets = replica.security().secrets_of(replica.tenant_number(caller.tenant())?);
+        let stored = self.deps.replica.read(|state| {
+            let mut secrets = state.security().secrets_of(state.tenant_number(caller.tenant())?);
             secrets.find(|(name, _)| name.starts_with(&prefix)).map(|(name, _)| name.to_string())
         });
         if let Some(name) = stored {

@@ -124,9 +124,9 @@ impl<'a> TaskService<'a> {
     /// The tasks that keep a task from being deleted. They may be hidden from the caller.
     #[must_use]
     pub fn dependents(self, caller: &Caller, id: TaskId) -> Vec<TaskId> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            tenant.map(|tenant| replica.dependents(tenant, id)).unwrap_or_default()
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            tenant.map(|tenant| state.dependents(tenant, id)).unwrap_or_default()
         })
     }
 
@@ -256,9 +256,9 @@ impl<'a> TaskService<'a> {
         tenant: &str,
         id: TaskId,
     ) -> Option<(Task, Vec<Arc<Calendar>>)> {
-        self.deps.machine.read(|replica| {
-            let task = replica.task(replica.tenant_number(tenant)?, id)?;
-            Some((task.clone(), replica.calendars().named_by(task)))
+        self.deps.replica.read(|state| {
+            let task = state.task(state.tenant_number(tenant)?, id)?;
+            Some((task.clone(), state.calendars().named_by(task)))
         })
     }
 

@@ -77,9 +77,9 @@ impl TaskService<'_> {
         pointer: &str,
     ) -> Option<ValidationError> {
         let successors = |id| {
-            self.deps.machine.read(|replica| {
-                let tenant = replica.tenant_number(caller.tenant());
-                Vec::from_iter(tenant.into_iter().flat_map(|it| replica.chains().graph().successors(it, id)))
+            self.deps.replica.read(|state| {
+                let tenant = state.tenant_number(caller.tenant());
+                Vec::from_iter(tenant.into_iter().flat_map(|it| state.chains().graph().successors(it, id)))
             })
         };
         let mut pending = successors(id);

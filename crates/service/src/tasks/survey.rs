@@ -92,7 +92,7 @@ impl SurveyedTask {
 }
 
 impl TaskSurvey {
-    fn add(&mut self, task: &Task, caller: &Caller, replica: &ClusterState) {
+    fn add(&mut self, task: &Task, caller: &Caller, cluster_state: &ClusterState) {
         for label in task.rules.claims.iter().flat_map(|claims| &claims.labels) {
             *self.labels.entry(label.clone()).or_default() += 1;
         }
@@ -101,7 +101,7 @@ impl TaskSurvey {
         self.tasks.push(SurveyedTask {
             id: task.id,
             state,
-            condition: TaskCondition::of(task, replica),
+            condition: TaskCondition::of(task, cluster_state),
             lowercase_name: caller.name_of(task).map(str::to_lowercase).unwrap_or_default(),
             next: next.filter(|_| state == TaskState::Active).unwrap_or(Timestamp::MAX),
             last_run: task.activity.last_execution,
@@ -142,11 +142,11 @@ impl<'a> TaskService<'a> {
         let fits = |task: &Task| filter.fits(task) && caller.reaches(task);
         let mut after = None;
         loop {
-            after = self.deps.machine.read(|replica| {
-                replica.scan_candidates(tenant, after, &filter.wanted(), SCAN_BATCH, |task| {
+            after = self.deps.replica.read(|state| {
+                state.scan_candidates(tenant, after, &filter.wanted(), SCAN_BATCH, |task| {
                     match fits(task) {
                         true if survey.tasks.len() == limit => survey.is_partial = true,
-                        true => survey.add(task, caller, replica),
+                        true => survey.add(task, caller, state),
                         false => {}
                     }
                     !survey.is_partial
@@ -171,15 +171,15 @@ impl<'a> TaskService<'a> {
             others.extend(health.tasks.iter().filter(|(_, it)| it.problem().is_some()).map(|(id, _)| *id));
             let others: Vec<TaskId> = others.into_iter().filter(|id| Some(*id) > last).collect();
             for batch in others.chunks(ITEMS_PER_TURN) {
-                self.deps.machine.read(|replica| {
-                    let tasks = batch.iter().filter_map(|id| replica.task(tenant, *id));
-                    tasks.filter(|task| fits(task)).for_each(|task| survey.add(task, caller, replica));
+                self.deps.replica.read(|state| {
+                    let tasks = batch.iter().filter_map(|id| state.task(tenant, *id));
+                    tasks.filter(|task| fits(task)).for_each(|task| survey.add(task, caller, state));
                 });
                 tokio::task::yield_now().await;
             }
             let is_unfiltered = *filter == TaskFilter::default() && !caller.is_limited();
             survey.total =
-                is_unfiltered.then(|| self.deps.machine.read(|replica| replica.used(tenant).tasks as usize));
+                is_unfiltered.then(|| self.deps.replica.read(|state| state.used(tenant).tasks as usize));
         }
         let is_judged = self.apply_verdicts(caller.tenant(), &health, &mut survey.tasks).await;
         survey.omits_failing |= health.is_partial || !is_judged;
@@ -206,8 +206,8 @@ impl<'a> TaskService<'a> {
 
     /// Adds the tasks of the oldest open executions. Returns whether those were all.
     fn find_open(self, tenant: TenantId, limit: usize, found: &mut BTreeSet<TaskId>) -> bool {
-        self.deps.machine.read(|replica| {
-            let all = replica.executions();
+        self.deps.replica.read(|state| {
+            let all = state.executions();
             let mut own = all.values().take(OPEN_EXECUTIONS_MAX).filter(|open| open.tenant == tenant);
             found.extend(own.by_ref().take(limit).map(|open| open.task));
             own.next().is_none() && all.len() <= OPEN_EXECUTIONS_MAX
@@ -217,7 +217,7 @@ impl<'a> TaskService<'a> {
     /// Adds failing tasks. Returns whether those were all. The history would be quicker to search, but there one
     /// task that fails often hides the others.
     async fn find_failing(self, tenant: TenantId, mut limit: usize, found: &mut BTreeSet<TaskId>) -> bool {
-        let slots = self.deps.machine.read(|replica| replica.tasks().clone());
+        let slots = self.deps.replica.read(|state| state.tasks().clone());
         for batch in slots.chunks().chunks(ITEMS_PER_TURN).take(CHUNKS_MAX / ITEMS_PER_TURN) {
             for chunk in batch {
                 for task in chunk.0.iter().flatten().filter(|task| task.failures > 0 && task.tenant == tenant)

@@ -80,8 +80,8 @@ impl TaskView {
 
 impl TaskService<'_> {
     fn pending_timers(self, task: &Task) -> Option<(usize, Timestamp)> {
-        self.deps.machine.read(|replica| {
-            let pending = replica.pending_timers(task.tenant, task.id)?;
+        self.deps.replica.read(|state| {
+            let pending = state.pending_timers(task.tenant, task.id)?;
             Some((pending.count(), pending.first()?.id().at))
         })
     }
@@ -89,8 +89,8 @@ impl TaskService<'_> {
     /// The number of pending timers of the tasks that a caller may read.
     #[must_use]
     pub fn count_pending_timers(self, caller: &Caller) -> u64 {
-        let counts: Vec<(TaskId, usize)> = self.deps.machine.read(|replica| {
-            let all = replica.tenant_number(caller.tenant()).into_iter().flat_map(|it| replica.timers_of(it));
+        let counts: Vec<(TaskId, usize)> = self.deps.replica.read(|state| {
+            let all = state.tenant_number(caller.tenant()).into_iter().flat_map(|it| state.timers_of(it));
             all.map(|(task, pending)| (task, pending.count())).collect()
         });
         let readable = counts.into_iter().filter(|(task, _)| self.require_readable(caller, *task).is_ok());

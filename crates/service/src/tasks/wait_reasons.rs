@@ -47,52 +47,51 @@ pub(crate) fn waits(
     caller: &Caller,
     task: &Task,
     next: Option<Timestamp>,
-    replica: &ClusterState,
+    state: &ClusterState,
     now: Timestamp,
 ) -> Vec<Wait> {
-    let name_of = |id| caller.name_by_id(replica, task.tenant, id);
+    let name_of = |id| caller.name_by_id(state, task.tenant, id);
     let mut waits =
-        vec![of_incomplete_date(task, replica, &name_of).unwrap_or_else(|| of_phase(task, next, now))];
-    if let Some((name, until)) = replica.closed_calendar(task) {
+        vec![of_incomplete_date(task, state, &name_of).unwrap_or_else(|| of_phase(task, next, now))];
+    if let Some((name, until)) = state.closed_calendar(task) {
         let detail = format!("{}: manual starts are refused, and other work waits", frozen(name, until));
         waits.insert(0, Wait::of_task("calendar", detail));
     }
-    if replica.is_held(task) {
+    if state.is_held(task) {
         waits.insert(0, Wait::of_task("held", "held: no execution begins until the task is resumed"));
     }
-    if replica.security().is_disabled(task.tenant, &task.owner) {
+    if state.security().is_disabled(task.tenant, &task.owner) {
         let detail = format!("its owner `{}` is disabled or revoked: no attempt starts", task.owner);
         waits.insert(0, Wait::of_task("owner_disabled", detail));
     }
-    if let Some(pressure) = replica.full_account(Some(task.tenant)) {
+    if let Some(pressure) = state.full_account(Some(task.tenant)) {
         let detail =
             format!("{pressure} of memory: new starts are refused, and recurring occurrences are skipped");
         waits.insert(0, Wait::of_task("quota", detail));
     }
-    waits.extend(of_timers(task, replica));
+    waits.extend(of_timers(task, state));
     let with_steps = |id: &ExecutionId| {
-        std::iter::once(*id).chain(replica.workflow_run(*id).into_iter().flat_map(WorkflowRun::open_steps))
+        std::iter::once(*id).chain(state.workflow_run(*id).into_iter().flat_map(WorkflowRun::open_steps))
     };
-    let open = replica.open_executions_of(task).flat_map(with_steps).filter_map(|id| replica.execution(id));
-    waits.extend(open.take(EXECUTIONS_MAX).map(|open| of_execution(open, task, replica, &name_of)));
-    if let Some((host, loan)) = replica.loan_of(task) {
+    let open = state.open_executions_of(task).flat_map(with_steps).filter_map(|id| state.execution(id));
+    waits.extend(open.take(EXECUTIONS_MAX).map(|open| of_execution(open, task, state, &name_of)));
+    if let Some((host, loan)) = state.loan_of(task) {
         let end = if loan.recalled_at.is_some() { "it returns its recalled loan, or until " } else { "" };
         let detail =
             format!("the host `{host}` starts its occurrences, connected or not, until {end}{}", loan.until);
         waits.push(Wait::of_task("instant", detail));
     } else if task.activity.open.is_empty() && task.phase() != Phase::Finished {
-        waits.extend(missing_offer(task, replica));
+        waits.extend(missing_offer(task, state));
     }
     waits
 }
 
 /// The successes that a join by date or a rerun lacks.
-fn of_incomplete_date(task: &Task, replica: &ClusterState, name_of: NameOf<'_>) -> Option<Wait> {
-    let rerun = replica.pending_rerun(task.tenant, task.id);
+fn of_incomplete_date(task: &Task, state: &ClusterState, name_of: NameOf<'_>) -> Option<Wait> {
+    let rerun = state.pending_rerun(task.tenant, task.id);
     let purpose = if rerun.is_some() { ", to go on with a rerun" } else { "" };
-    let (date, lacking) = rerun.or_else(|| {
-        replica.incomplete_date(task.tenant, task.id).filter(|_| task.phase() == Phase::Active)
-    })?;
+    let (date, lacking) = rerun
+        .or_else(|| state.incomplete_date(task.tenant, task.id).filter(|_| task.phase() == Phase::Active))?;
     let names = Vec::from_iter(lacking.into_iter().map(name_of));
     (!names.is_empty()).then(|| {
         Wait::of_task(
@@ -102,9 +101,9 @@ fn of_incomplete_date(task: &Task, replica: &ClusterState, name_of: NameOf<'_>) 
     })
 }
 
-fn of_timers(task: &Task, replica: &ClusterState) -> Option<Wait> {
-    let pending = replica.pending_timers(task.tenant, task.id)?;
-    let obstacle = replica.timer_obstacle(task).map(|reason| format!("; none fires while {reason}"));
+fn of_timers(task: &Task, state: &ClusterState) -> Option<Wait> {
+    let pending = state.pending_timers(task.tenant, task.id)?;
+    let obstacle = state.timer_obstacle(task).map(|reason| format!("; none fires while {reason}"));
     let (count, first) = (pending.count(), pending.first()?.id().at);
     Some(Wait::of_task(
         "instant",
@@ -113,7 +112,7 @@ fn of_timers(task: &Task, replica: &ClusterState) -> Option<Wait> {
 }
 
 /// The first requirement of a task, or of its steps, that no worker or host satisfies.
-fn missing_offer(task: &Task, replica: &ClusterState) -> Option<Wait> {
+fn missing_offer(task: &Task, state: &ClusterState) -> Option<Wait> {
     let requirements = if task.rules.is_workflow() {
         let steps = Plan::of_sealed(&task.definition).steps;
         steps.iter().map(|step| step.rules.requirement.clone()).collect()
@@ -124,10 +123,10 @@ fn missing_offer(task: &Task, replica: &ClusterState) -> Option<Wait> {
         // External workers do not register, so assume that one will come.
         Requirement::Queue(_) | Requirement::Approval { .. } | Requirement::Workflow { .. } => None,
         Requirement::Host(needs, _) if needs.selector.is_some() => {
-            let (reason, detail) = obstacle(task.tenant, needs, replica)?;
+            let (reason, detail) = obstacle(task.tenant, needs, state)?;
             Some(Wait::of_task(reason, format!("{detail}: an execution could not start now")))
         }
-        _ if replica.workers().values().any(|worker| worker.offers.satisfies(requirement.work())) => None,
+        _ if state.workers().values().any(|worker| worker.offers.satisfies(requirement.work())) => None,
         _ => {
             let detail = format!("no worker offers {}: an execution would wait", offer(requirement));
             Some(Wait::of_task("no_worker", detail))
@@ -174,7 +173,7 @@ fn of_phase(task: &Task, next: Option<Timestamp>, now: Timestamp) -> Wait {
     }
 }
 
-fn of_execution(open: &Execution, task: &Task, replica: &ClusterState, name_of: NameOf<'_>) -> Wait {
+fn of_execution(open: &Execution, task: &Task, state: &ClusterState, name_of: NameOf<'_>) -> Wait {
     let next = match task.rules.overlap {
         _ if task.rules.has_timers => "timers fire regardless",
         Overlap::Skip if open.host().is_some() => "the next occurrence is skipped on this host while it runs",
@@ -185,7 +184,7 @@ fn of_execution(open: &Execution, task: &Task, replica: &ClusterState, name_of: 
     };
     let step = open.binding.as_ref().and_then(|binding| binding.step.as_deref());
     let (reason, detail) = match &open.stage {
-        _ if let Some(wait) = before_queue(open, replica, name_of) => wait,
+        _ if let Some(wait) = before_queue(open, state, name_of) => wait,
         Stage::Held if step.is_some() && open.host().is_none() => {
             ("approval", WAITING_FOR_APPROVAL.to_owned())
         }
@@ -195,7 +194,7 @@ fn of_execution(open: &Execution, task: &Task, replica: &ClusterState, name_of: 
         Stage::RunningSteps { .. } if let Some(callee) = open.callee() => {
             ("running", format!("waiting for the execution that it called, {callee}"))
         }
-        Stage::RunningSteps { .. } if replica.is_run_throttled(open) => ("running", THROTTLED_RUN.to_owned()),
+        Stage::RunningSteps { .. } if state.is_run_throttled(open) => ("running", THROTTLED_RUN.to_owned()),
         Stage::RunningSteps { .. } => {
             ("running", format!("its steps run; {next} (overlap: {})", task.rules.overlap.word()))
         }
@@ -215,7 +214,7 @@ fn of_execution(open: &Execution, task: &Task, replica: &ClusterState, name_of: 
                 ),
             )
         }
-        Stage::Queued => queued(open, replica),
+        Stage::Queued => queued(open, state),
     };
     let step = step.map(|name| format!(" (step `{name}`)")).unwrap_or_default();
     Wait { reason, detail: format!("execution {}{step}: {detail}", open.id), execution: Some(open.id) }
@@ -226,51 +225,52 @@ fn frozen(calendar: &str, until: Timestamp) -> String {
 }
 
 /// The hold that keeps an execution from beginning, from its next attempt, or from its next steps.
-fn hold_on(open: &Execution, replica: &ClusterState) -> Option<Hold> {
-    replica.hold_on(open).or_else(|| replica.hold_on_run(open))
+fn hold_on(open: &Execution, state: &ClusterState) -> Option<Hold> {
+    state.hold_on(open).or_else(|| state.hold_on_run(open))
 }
 
-fn parked(open: &Execution, replica: &ClusterState) -> Option<(&'static str, String)> {
-    Some(match hold_on(open, replica)? {
+fn parked(open: &Execution, state: &ClusterState) -> Option<(&'static str, String)> {
+    Some(match hold_on(open, state)? {
         Hold::Calendar { name, until } => ("calendar", frozen(&name, until)),
         _ => ("held", HELD.into()),
     })
 }
 
 /// The first part of a run, at any depth of calls, that waits for an approval, a hold or a calendar.
-fn stalled_part(run: ExecutionId, replica: &ClusterState) -> Option<(ExecutionId, Option<Hold>)> {
+fn stalled_part(run: ExecutionId, state: &ClusterState) -> Option<(ExecutionId, Option<Hold>)> {
     let mut pending = vec![run];
     for _ in 0..EXECUTIONS_MAX {
-        let Some(open) = replica.execution(pending.pop()?) else { continue };
-        let hold = hold_on(open, replica);
-        if hold.is_some() || replica.approval_of(open).is_some() {
+        let Some(open) = state.execution(pending.pop()?) else { continue };
+        let hold = hold_on(open, state);
+        if hold.is_some() || state.approval_of(open).is_some() {
             return Some((open.id, hold));
         }
-        let steps = replica.workflow_run(open.id).into_iter().flat_map(WorkflowRun::open_steps);
+        let steps = state.workflow_run(open.id).into_iter().flat_map(WorkflowRun::open_steps);
         pending.extend(steps.take(EXECUTIONS_MAX).chain(open.callee()));
     }
     None
 }
 
 /// Explains the wait for an earlier run that is stalled. That run has begun, so no override overtakes it.
-pub(crate) fn behind_stalled_run(open: &Execution, replica: &ClusterState) -> Option<String> {
+pub(crate) fn behind_stalled_run(open: &Execution, cluster_state: &ClusterState) -> Option<String> {
     if open.stage != Stage::Held || open.id.is_step() || open.is_delayed() {
         return None;
     }
-    let task = replica.task(open.tenant, open.task).filter(|task| task.rules.overlap != Overlap::Allow)?;
-    let others = replica.open_executions_of(task).take(EXECUTIONS_MAX);
+    let task =
+        cluster_state.task(open.tenant, open.task).filter(|task| task.rules.overlap != Overlap::Allow)?;
+    let others = cluster_state.open_executions_of(task).take(EXECUTIONS_MAX);
     let run = others
-        .filter_map(|id| replica.execution(*id))
+        .filter_map(|id| cluster_state.execution(*id))
         .find(|other| other.takes_turns() && matches!(other.stage, Stage::RunningSteps { .. }))?
         .id;
 
-    let (part, hold) = stalled_part(run, replica)?;
+    let (part, hold) = stalled_part(run, cluster_state)?;
     let Some(hold) = hold else {
         return Some(format!(
             "waiting for the earlier run {run}, which waits for an approval; decide it with `approve {part}` or `reject {part}`, or cancel that run"
         ));
     };
-    let is_own = replica.execution(part)?.task == task.id;
+    let is_own = cluster_state.execution(part)?.task == task.id;
     let (state, remedy) = match hold {
         Hold::Calendar { name, until } => {
             (frozen(&name, until), format!("use `execution override-calendar {part} --reason REASON`"))
@@ -284,12 +284,12 @@ pub(crate) fn behind_stalled_run(open: &Execution, replica: &ClusterState) -> Op
 /// The waits that the stage does not show: for a hold, a calendar, a delay or a key, and after a worker handed it back.
 fn before_queue(
     open: &Execution,
-    replica: &ClusterState,
+    state: &ClusterState,
     name_of: NameOf<'_>,
 ) -> Option<(&'static str, String)> {
     let options = open.options();
     match open.stage {
-        _ if let Some(awaited) = replica.awaited_by(open, name_of) => {
+        _ if let Some(awaited) = state.awaited_by(open, name_of) => {
             let limit = open
                 .rules
                 .execution_timeout
@@ -297,7 +297,7 @@ fn before_queue(
             Some(("wait", format!("waiting {awaited}{}", limit.unwrap_or_default())))
         }
         Stage::Retrying { until }
-            if let Some(poll) = replica.step_of(open).and_then(|(.., it)| it.step.poll()) =>
+            if let Some(poll) = state.step_of(open).and_then(|(.., it)| it.step.poll()) =>
         {
             let end = open.fired_at.plus(poll.within);
             Some((
@@ -309,25 +309,25 @@ fn before_queue(
                 ),
             ))
         }
-        _ if let Some(wait) = parked(open, replica) => Some(wait),
+        _ if let Some(wait) = parked(open, state) => Some(wait),
         Stage::RunningSteps { .. } => {
             let callee = open.callee()?;
-            let (reason, detail) = parked(replica.execution(callee)?, replica)?;
+            let (reason, detail) = parked(state.execution(callee)?, state)?;
             Some((reason, format!("waiting for the execution that it called, {callee}, which is {detail}")))
         }
         Stage::Retrying { until }
-            if replica
+            if state
                 .restored_at(open.tenant)
                 .is_some_and(|at| at.plus(open.rules.silence_timeout()) == until) =>
         {
             let cause = "a host may still run an attempt from before the restore or import";
             Some(("retry", format!("held until {until}, because {cause} (lost_after)")))
         }
-        Stage::Retrying { .. } if let Some((host, until)) = replica.awaited_host(open) => {
+        Stage::Retrying { .. } if let Some((host, until)) = state.awaited_host(open) => {
             Some(("retry", format!("waiting until {until} at most for `{host}`, which is unavailable")))
         }
         Stage::Retrying { .. }
-            if options.is_returned && options.hand_backs.is_none() && replica.runs_alone(open) =>
+            if options.is_returned && options.hand_backs.is_none() && state.runs_alone(open) =>
         {
             Some((
                 "retry",
@@ -340,11 +340,11 @@ fn before_queue(
         Stage::Held if let Some(delay) = options.delay => {
             Some(("delay", format!("delayed until {}", open.queued_at.plus(delay))))
         }
-        Stage::Held if let Some(detail) = behind_stalled_run(open, replica) => Some(("overlap", detail)),
+        Stage::Held if let Some(detail) = behind_stalled_run(open, state) => Some(("overlap", detail)),
         Stage::Held => {
             let key = options.key.as_ref()?;
-            let task = replica.task(open.tenant, open.task)?;
-            let earlier = replica.with_key(task, key).find(|other| other.stage != Stage::Held)?;
+            let task = state.task(open.tenant, open.task)?;
+            let earlier = state.with_key(task, key).find(|other| other.stage != Stage::Held)?;
             Some(("key", format!("waiting for {} to end, which has the same key `{key}`", earlier.id)))
         }
         _ => None,
@@ -352,26 +352,26 @@ fn before_queue(
 }
 
 /// Returns why a queued execution is waiting, as a code and an explanation.
-pub(crate) fn queued(open: &Execution, replica: &ClusterState) -> (&'static str, String) {
-    if let Some(wait) = parked(open, replica) {
+pub(crate) fn queued(open: &Execution, state: &ClusterState) -> (&'static str, String) {
+    if let Some(wait) = parked(open, state) {
         return wait;
     }
-    if replica.queue().is_suspended(open.tenant) {
+    if state.queue().is_suspended(open.tenant) {
         return ("tenant_paused", "waiting for its imported tenant to be resumed (`tenant resume`)".into());
     }
     let requirement = &open.rules.requirement;
     let offer = offer(requirement);
-    let for_host = |needs| match obstacle(open.tenant, needs, replica) {
+    let for_host = |needs| match obstacle(open.tenant, needs, state) {
         Some((reason, detail)) => (reason, format!("waiting for a host: {detail}")),
         None => ("queued", "waiting to be assigned to a host".to_owned()),
     };
-    match replica.queue().waits_for(open) {
+    match state.queue().waits_for(open) {
         Some(WaitsFor::Worker) if let Some(needs) = requirement.host() => for_host(needs),
         Some(WaitsFor::Worker) if let Requirement::Queue(queue) = requirement => {
             ("queue", format!("waiting for a worker to lease it from the queue {queue}"))
         }
         Some(WaitsFor::Worker) => {
-            let any_offers = replica.workers().values().any(|worker| worker.offers.satisfies(requirement));
+            let any_offers = state.workers().values().any(|worker| worker.offers.satisfies(requirement));
             let why = if any_offers { "those that do are drained or stopping" } else { "there is none" };
             ("no_worker", format!("waiting for a worker that offers {offer}: {why}"))
         }
@@ -414,7 +414,7 @@ pub(crate) fn queued(open: &Execution, replica: &ClusterState) -> (&'static str,
         _ if let Some(needs) = requirement.host() => for_host(needs),
         _ if open.rules.is_workflow() => ("queued", "waiting for its turn to start".into()),
         _ => {
-            let mut fit = replica.workers().values().filter(|worker| worker.offers.satisfies(requirement));
+            let mut fit = state.workers().values().filter(|worker| worker.offers.satisfies(requirement));
             if fit.all(|worker| worker.free() == 0) {
                 ("workers_busy", format!("queued: all workers that offer {offer} are busy"))
             } else {
@@ -425,36 +425,36 @@ pub(crate) fn queued(open: &Execution, replica: &ClusterState) -> (&'static str,
 }
 
 /// Explains what an open execution is waiting for; `None` if it is running.
-pub(crate) fn waiting_for(caller: &Caller, open: &Execution, replica: &ClusterState) -> Option<String> {
-    explain_wait(open, replica, &|id| caller.name_by_id(replica, open.tenant, id))
+pub(crate) fn waiting_for(caller: &Caller, open: &Execution, state: &ClusterState) -> Option<String> {
+    explain_wait(open, state, &|id| caller.name_by_id(state, open.tenant, id))
 }
 
 /// Whether [`waiting_for`] has an explanation.
-pub(crate) fn is_waiting(open: &Execution, replica: &ClusterState) -> bool {
-    explain_wait(open, replica, &|id| id.to_string()).is_some()
+pub(crate) fn is_waiting(open: &Execution, state: &ClusterState) -> bool {
+    explain_wait(open, state, &|id| id.to_string()).is_some()
 }
 
-fn explain_wait(open: &Execution, replica: &ClusterState, name_of: NameOf<'_>) -> Option<String> {
+fn explain_wait(open: &Execution, state: &ClusterState, name_of: NameOf<'_>) -> Option<String> {
     match open.stage {
-        _ if let Some((_, detail)) = before_queue(open, replica, name_of) => Some(detail),
+        _ if let Some((_, detail)) = before_queue(open, state, name_of) => Some(detail),
         Stage::Running(_) | Stage::RunningSteps { .. } => None,
         Stage::Held if open.id.is_step() && open.host().is_none() => Some(WAITING_FOR_APPROVAL.into()),
         Stage::Held => Some("waiting for an earlier execution of its task to end".into()),
         Stage::Retrying { until } => Some(format!("waiting until {until} for its next attempt")),
-        Stage::Queued => Some(queued(open, replica).1),
+        Stage::Queued => Some(queued(open, state).1),
     }
 }
 
 /// Why an execution has not started, as a code and an explanation; `None` if it has, or if somebody chose the wait.
-pub(crate) fn unchosen_wait(open: &Execution, replica: &ClusterState) -> Option<(&'static str, String)> {
+pub(crate) fn unchosen_wait(open: &Execution, state: &ClusterState) -> Option<(&'static str, String)> {
     // A wait for a task is chosen, so its name is never needed.
     let name_of = |id: TaskId| id.to_string();
     let wait = match open.stage {
         Stage::Running(_) | Stage::RunningSteps { .. } | Stage::Retrying { .. } => return None,
-        _ if let Some(wait) = before_queue(open, replica, &name_of) => wait,
+        _ if let Some(wait) = before_queue(open, state, &name_of) => wait,
         Stage::Held if open.id.is_step() && open.host().is_none() => return None,
-        Stage::Held => ("overlap", explain_wait(open, replica, &name_of)?),
-        Stage::Queued => queued(open, replica),
+        Stage::Held => ("overlap", explain_wait(open, state, &name_of)?),
+        Stage::Queued => queued(open, state),
     };
     let chosen = ["wait", "delay", "held", "calendar", "tenant_paused", "queue_paused", "host_drained"];
     (!chosen.contains(&wait.0)).then_some(wait)

@@ -36,21 +36,21 @@ pub(super) fn older_version_warning(count: usize) -> Option<String> {
 
 impl<'a> TaskService<'a> {
     pub(super) fn older_jobs(self, task: &Task) -> Vec<Arc<Execution>> {
-        self.deps.machine.read(|replica| {
-            let Some(task) = replica.task(task.tenant, task.id) else { return Vec::new() };
-            let open = replica.open_executions_of(task).filter_map(|id| replica.executions().get(id));
-            open.filter(|open| replica.keeps_older_version(open, task)).cloned().collect()
+        self.deps.replica.read(|state| {
+            let Some(task) = state.task(task.tenant, task.id) else { return Vec::new() };
+            let open = state.open_executions_of(task).filter_map(|id| state.executions().get(id));
+            open.filter(|open| state.keeps_older_version(open, task)).cloned().collect()
         })
     }
 
     /// The waiting retry of a workflow with an older version, and that version.
     fn older_retry(self, task: &Task) -> Option<(ExecutionId, u32)> {
-        self.deps.machine.read(|replica| {
-            let mut open = replica.open_executions_of(task).filter_map(|id| replica.executions().get(id));
+        self.deps.replica.read(|state| {
+            let mut open = state.open_executions_of(task).filter_map(|id| state.executions().get(id));
             let is_older_retry = |open: &&Arc<Execution>| {
                 open.task_version != task.version
                     && open.status() != Status::Running
-                    && replica.workflow_run(open.id).is_some()
+                    && state.workflow_run(open.id).is_some()
             };
             open.find(is_older_retry).map(|open| (open.id, open.task_version))
         })
@@ -60,7 +60,7 @@ impl<'a> TaskService<'a> {
     #[must_use]
     pub fn holds_older_runs(self, caller: &Caller, id: TaskId) -> bool {
         self.find_task(caller.tenant(), id).is_some_and(|task| {
-            self.deps.machine.read(|replica| replica.is_held(&task))
+            self.deps.replica.read(|state| state.is_held(&task))
                 && (self.older_jobs(&task).iter().any(|job| job.definition != task.definition)
                     || self.older_retry(&task).is_some())
         })

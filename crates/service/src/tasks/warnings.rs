@@ -39,7 +39,7 @@ impl<'a> TaskService<'a> {
                 let tenant = caller.tenant().to_owned();
                 self.evaluate(caller, move || definition_warnings(&definition, Some((&tenant, &rules)))).await
             };
-        let of_hosts = self.deps.machine.read(|replica| host_warnings(caller.tenant(), definition, replica));
+        let of_hosts = self.deps.replica.read(|state| host_warnings(caller.tenant(), definition, state));
         found.extend(Lint::Hosts.each(of_hosts));
 
         let most = found.len() + MISSING_SECRET_WARNINGS_MAX;

@@ -148,7 +148,7 @@ pub(super) fn commit(
         let request = Request::Agent(request, Since);
         log.append(Command { stamp: log.clock.now().into(), origin: Origin::Scheduler, request }.encode());
     }
-    ready(Ok(AgentBatchReply { index: log.machine.applied(), given_up: Vec::new(), uncommitted: None }))
+    ready(Ok(AgentBatchReply { index: log.replica.applied(), given_up: Vec::new(), uncommitted: None }))
         .boxed()
 }
 

@@ -18,14 +18,14 @@ const TOKEN_LIFETIME: Duration = Duration::from_secs(5 * 60);
 #[must_use]
 pub fn id_token_source(
     issuer: &str,
-    machine: Arc<LocalReplica>,
+    replica: Arc<LocalReplica>,
     (keys, vault): (Keys, Vault),
     clock: Arc<dyn Clock>,
 ) -> IdTokenSource {
     let issuer = issuer.to_owned();
     Arc::new(move |order: &AttemptOrder, audience| {
         // The attempt may have been granted just before, or under a format that still starts such attempts.
-        if is_owner_disabled(&machine, order) {
+        if is_owner_disabled(&replica, order) {
             return Err(format!("the task's owner `{}` is disabled or revoked", order.owner));
         }
         let key = ClusterKey::of(&keys, &vault);
@@ -44,28 +44,28 @@ pub fn id_token_source(
             "execution_id": order.execution.to_string(),
             "fencing_token": order.fencing_token,
             "requested_by": order.requested_by,
-            "permissions": permissions_of(&machine, order, &keys.current_roles()),
+            "permissions": permissions_of(&replica, order, &keys.current_roles()),
         })))
     })
 }
 
-fn is_owner_disabled(machine: &LocalReplica, order: &AttemptOrder) -> bool {
-    machine.read(|replica| {
-        let replica = replica.for_attempts_of(&order.tenant);
-        let tenant = replica.tenant_number(&order.tenant);
-        tenant.is_some_and(|tenant| replica.security().is_disabled(tenant, &order.owner.as_str().into()))
+fn is_owner_disabled(replica: &LocalReplica, order: &AttemptOrder) -> bool {
+    replica.read(|state| {
+        let state = state.for_attempts_of(&order.tenant);
+        let tenant = state.tenant_number(&order.tenant);
+        tenant.is_some_and(|tenant| state.security().is_disabled(tenant, &order.owner.as_str().into()))
     })
 }
 
 /// The task owner's current permissions. `None` if the owner is a person, whose permissions are only known
 /// from their own token.
 fn permissions_of(
-    machine: &LocalReplica,
+    replica: &LocalReplica,
     order: &AttemptOrder,
     custom: &CustomRoles,
 ) -> Option<Vec<&'static str>> {
-    let roles = machine.read(|replica| {
-        Some(key_of(replica.for_attempts_of(&order.tenant), &order.tenant, &order.owner)?.roles.clone())
+    let roles = replica.read(|state| {
+        Some(key_of(state.for_attempts_of(&order.tenant), &order.tenant, &order.owner)?.roles.clone())
     })?;
     let roles: Vec<Role> = roles.iter().filter_map(|role| custom.named(role).ok()).collect();
     let has = |permission: &&Permission| roles.iter().any(|role| role.has(**permission));

@@ -134,7 +134,7 @@ impl<'a> WorkerService<'a> {
                 lease: request.lease,
                 wait: Span(u64::try_from(left).unwrap_or(u64::MAX)),
             });
-            let (leadership, applied) = (*self.deps.log.leadership().borrow(), self.deps.machine.applied());
+            let (leadership, applied) = (*self.deps.log.leadership().borrow(), self.deps.replica.applied());
             let committed = self.execute(caller, intent).await?;
             // Only the leader can tell that a response is no replay of an earlier one with the same key.
             let has_led = leadership.leading && *self.deps.log.leadership().borrow() == leadership;
@@ -168,9 +168,9 @@ impl<'a> WorkerService<'a> {
             let checked = async {
                 loop {
                     tokio::time::sleep(AUTHORIZATION_CHECK_INTERVAL).await;
-                    let is_awaited = self.deps.machine.read(|replica| {
-                        let tenant = replica.tenant_number(caller.tenant());
-                        tenant.is_some_and(|it| replica.awaits_request(it, &request.queue, &request.worker))
+                    let is_awaited = self.deps.replica.read(|state| {
+                        let tenant = state.tenant_number(caller.tenant());
+                        tenant.is_some_and(|it| state.awaits_request(it, &request.queue, &request.worker))
                     });
                     if is_awaited || !is_authorized() {
                         break;
@@ -201,20 +201,20 @@ impl<'a> WorkerService<'a> {
         lease: Span,
         fresh_since: Option<Duration>,
     ) -> Result<Option<Job>, ServiceError> {
-        let held = self.deps.machine.read(|replica| {
-            let open = replica.execution(id)?;
+        let held = self.deps.replica.read(|state| {
+            let open = state.execution(id)?;
             let grant = open.grant().filter(|grant| grant.token == token && !open.has_overrun())?;
             let lease = lease.min(open.rules.timeout);
-            let whole = if id.is_step() { replica.execution(open.run())? } else { open };
-            let changed = replica
+            let whole = if id.is_step() { state.execution(open.run())? } else { open };
+            let changed = state
                 .tasks()
                 .get(whole.slot)
                 .filter(|it| it.id == whole.task && it.version != whole.task_version);
-            let values = replica.values_of(open);
-            let run = RunValues::of(replica, open, self.start_service().site());
+            let values = state.values_of(open);
+            let run = RunValues::of(state, open, self.start_service().site());
             Some((
                 open.clone(),
-                replica.cause_of(open),
+                state.cause_of(open),
                 run.and_then(|run| run.with_references(values.as_ref())).or(values),
                 whole.clone(),
                 changed.map(|task| task.definition.clone()),
@@ -372,9 +372,8 @@ impl<'a> WorkerService<'a> {
         if !execution.is_step() {
             return Ok(RESULT_BYTES_MAX);
         }
-        let known = || {
-            self.deps.machine.read(|replica| Some(replica.result_bytes_max(replica.execution(execution)?)))
-        };
+        let known =
+            || self.deps.replica.read(|state| Some(state.result_bytes_max(state.execution(execution)?)));
         if let Some(bytes_max) = known() {
             return Ok(bytes_max);
         }
@@ -396,10 +395,10 @@ impl<'a> WorkerService<'a> {
     ) -> Result<Option<Delivery>, ServiceError> {
         caller.may(Permission::Work)?;
         self.barrier().await?;
-        let is_leased = self.deps.machine.read(|replica| {
-            let open = replica
+        let is_leased = self.deps.replica.read(|state| {
+            let open = state
                 .execution(execution)
-                .filter(|it| Some(it.tenant) == replica.tenant_number(caller.tenant()));
+                .filter(|it| Some(it.tenant) == state.tenant_number(caller.tenant()));
             open.and_then(|open| open.grant()).is_some_and(|grant| grant.token == token && grant.is_leased())
         });
         if is_leased { self.agent_service().begin_delivery(execution, token).await } else { Ok(None) }

@@ -60,13 +60,13 @@ impl<'a> WorkerService<'a> {
     pub async fn workers(self, caller: &Caller) -> Result<Vec<WorkerView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
+        Ok(self.deps.replica.read(|cluster_state| {
+            let tenant = cluster_state.tenant_number(caller.tenant());
             let held = |id: &ExecutionId| {
-                let open = replica.execution(*id)?;
+                let open = cluster_state.execution(*id)?;
                 (Some(open.tenant) == tenant).then_some((*id, open.task))
             };
-            let workers = replica.workers().iter().map(|((node, incarnation), worker)| WorkerView {
+            let workers = cluster_state.workers().iter().map(|((node, incarnation), worker)| WorkerView {
                 node: *node,
                 incarnation: *incarnation,
                 state: worker.condition.into(),
@@ -103,9 +103,9 @@ impl<'a> WorkerService<'a> {
             let idle = ExternalWorkerView { name: name.clone(), ..ExternalWorkerView::default() };
             workers.insert(name, idle);
         }
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            for open in replica.leased().filter(|open| Some(open.tenant) == tenant) {
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            for open in state.leased().filter(|open| Some(open.tenant) == tenant) {
                 let Some(Holder::Outside { worker, .. }) = open.grant().map(|grant| &grant.holder) else {
                     continue;
                 };
@@ -122,14 +122,14 @@ impl<'a> WorkerService<'a> {
 
     /// Returns the worker status, across all tenants, of each node that has a worker or was drained.
     pub(crate) fn node_work(self) -> BTreeMap<NodeId, NodeWork> {
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             let mut work = BTreeMap::<NodeId, NodeWork>::new();
-            for ((node, _), worker) in replica.workers() {
+            for ((node, _), worker) in state.workers() {
                 let of_node = work.entry(*node).or_default();
                 of_node.state = Some(worker.condition.into());
                 of_node.running += worker.held.len();
             }
-            for node in replica.drained() {
+            for node in state.drained() {
                 work.entry(*node).or_default().drained = true;
             }
             work

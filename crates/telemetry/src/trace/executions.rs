@@ -22,25 +22,27 @@ use crate::Metrics;
 
 /// Emits execution spans until the state is dropped, if tracing is enabled.
 #[boxed]
-pub async fn trace_executions(machine: Arc<LocalReplica>, spans: Spans, metrics: Metrics) {
+pub async fn trace_executions(replica: Arc<LocalReplica>, spans: Spans, metrics: Metrics) {
     if !spans.is_enabled() {
         return;
     }
-    let (open, mut entries) = machine.subscribe(|replica, _| open_in(replica));
-    let state = Arc::downgrade(&machine);
-    drop(machine);
+    let (open, mut entries) = replica.subscribe(|cluster_state, _| open_in(cluster_state));
+    let state = Arc::downgrade(&replica);
+    drop(replica);
     let mut tracker = ExecutionTracker { open };
     while let Some(applied) = entries.recv().await {
-        let Some(machine) = state.upgrade() else { return };
+        let Some(replica) = state.upgrade() else { return };
         if applied.restored {
-            tracker.open = machine.read(open_in);
+            tracker.open = replica.read(open_in);
         }
         let leads = metrics.has_leader_role();
         for record in applied.records.iter() {
             let finished = tracker.observe(record);
             for ended in finished.into_iter().flatten().filter(|_| leads) {
                 let at = lent::end_time(record, ended.open.lent_token);
-                spans.emit(|| machine.read(|replica| ended.span(replica, record.header.tenant, at)));
+                spans.emit(|| {
+                    replica.read(|cluster_state| ended.span(cluster_state, record.header.tenant, at))
+                });
             }
         }
     }
@@ -128,8 +130,8 @@ impl OpenExecution {
     }
 }
 
-fn open_in(replica: &ClusterState) -> BTreeMap<ExecutionId, OpenExecution> {
-    replica.executions().iter().map(|(id, execution)| (*id, OpenExecution::of(execution))).collect()
+fn open_in(state: &ClusterState) -> BTreeMap<ExecutionId, OpenExecution> {
+    state.executions().iter().map(|(id, execution)| (*id, OpenExecution::of(execution))).collect()
 }
 
 /// Tracks unfinished executions.
@@ -257,7 +259,7 @@ fn error_of(ended: Option<&AttemptEnded>) -> Option<String> {
 }
 
 impl EndedSpan {
-    fn span(self, replica: &ClusterState, tenant: TenantId, at: Timestamp) -> Span {
+    fn span(self, state: &ClusterState, tenant: TenantId, at: Timestamp) -> Span {
         let Self { execution, task, open, attempt, outcome, error } = self;
         let text = |name, text: String| (name, AttributeValue::Text(text));
         let mut attributes = vec![
@@ -271,12 +273,12 @@ impl EndedSpan {
                 ("attempt", SpanId::of_attempt(execution, number), Some(open.span), since)
             }
             None => {
-                let stored = replica.task(tenant, task);
+                let stored = state.task(tenant, task);
                 let heading = stored.and_then(|task| task.definition.header().ok());
                 attributes.extend(
                     heading.map(|heading| text("escapement.task.name", heading.unscoped_name().to_owned())),
                 );
-                let tenant = replica.tenant_name(tenant);
+                let tenant = state.tenant_name(tenant);
                 attributes.extend(tenant.map(|tenant| text("escapement.tenant", tenant.to_string())));
                 attributes.extend(open.step.as_deref().map(|step| text("escapement.step", step.to_owned())));
                 ("execution", open.span, open.parent, open.began)

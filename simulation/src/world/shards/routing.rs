@@ -65,12 +65,12 @@ impl World {
         timeout_ms: u64,
         request: impl FnOnce(Service, TenantId) -> LocalBoxFuture<'static, T> + 'static,
     ) -> Option<T> {
-        let machine = self.with_host(node, |host| host.ready())??.machine;
+        let replica = self.with_host(node, |host| host.ready())??.replica;
         let serve = move |service: Service| {
             async move {
                 let shards = service.shard_service();
                 let stay = shards.stay(tenant)?;
-                let number = machine.read(|replica| replica.tenant_number(tenant))?;
+                let number = replica.read(|replica| replica.tenant_number(tenant))?;
                 let has_left = || shards.stay(tenant) != Some(stay);
                 tokio::select! {
                     biased;

@@ -73,7 +73,7 @@ impl Files for ArchivedFiles {
 
 fn start(world: &World) -> (Projections, Arc<ArchivedFiles>) {
     let files = Arc::<ArchivedFiles>::default();
-    let started = Projections::start(world.machine.clone(), Arc::new(FakeStorage::default()), files.clone());
+    let started = Projections::start(world.replica.clone(), Arc::new(FakeStorage::default()), files.clone());
     (started.expect("empty"), files)
 }
 
@@ -114,7 +114,7 @@ fn events_are_written_while_an_upload_hangs() {
 
         world.create("acme", 1, &world::definition());
         fires(&mut world, 1);
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
         resume.send(()).expect("the write did not wait for the upload to time out");
         assert!(upload.join().expect("no panic").expect("archived"));
         projections.stop().await.expect("written");

@@ -49,11 +49,11 @@ fn arrived(rounds: u32, pruned: usize) -> (World, Vec<Record>) {
     history.chunks(200).flat_map(ShardStep::copies).for_each(|copy| step(&mut target, copy));
     let head = source.head(ACME);
     let (manifest, parts) =
-        source.machine.read(|state| state.frozen("acme").expect("handed over").to_parts(head));
+        source.replica.read(|state| state.frozen("acme").expect("handed over").to_parts(head));
     step(&mut target, ShardStep::Announce(manifest));
     (0..).zip(parts).for_each(|(index, part)| step(&mut target, ShardStep::Stage { index, part }));
     step(&mut target, ShardStep::TakeOver);
-    assert_eq!(target.machine.read(|state| state.tenant_number("acme")), Some(ARRIVED));
+    assert_eq!(target.replica.read(|state| state.tenant_number("acme")), Some(ARRIVED));
     target.fire(ARRIVED, 1, 3);
     (target, history)
 }
@@ -95,18 +95,18 @@ impl Files for Repairable {
     }
 }
 
-fn start(machine: &Arc<LocalReplica>, storage: &Arc<FakeStorage>) -> Projections {
-    Projections::start(machine.clone(), storage.clone(), Arc::new(Repairable(storage.files())))
+fn start(replica: &Arc<LocalReplica>, storage: &Arc<FakeStorage>) -> Projections {
+    Projections::start(replica.clone(), storage.clone(), Arc::new(Repairable(storage.files())))
         .expect("opens")
 }
 
 /// Applies and writes a world's entries one by one, because a file is finished only between two writes.
 async fn written(world: &World) -> (Projections, Arc<FakeStorage>) {
-    let machine = Arc::new(LocalReplica::default());
+    let replica = Arc::new(LocalReplica::default());
     let storage = Arc::new(FakeStorage::default());
-    let projections = start(&machine, &storage);
+    let projections = start(&replica, &storage);
     for (index, commands) in &world.entries {
-        machine.apply(*index, commands).expect("of this version");
+        replica.apply(*index, commands).expect("of this version");
         projections.synced(*index).await.expect("written");
     }
     (projections, storage)
@@ -118,20 +118,20 @@ fn peer(storage: &FakeStorage) -> Arc<Peer> {
 
 /// Starts a node from the world's state, and checks its log and its files. Returns the arrived tenant's statistics.
 async fn assert_starts(world: &World, storage: &Arc<FakeStorage>, peer: Option<Arc<Peer>>) -> Statistics {
-    let machine = Arc::new(LocalReplica::default());
-    let projections = start(&machine, storage);
+    let replica = Arc::new(LocalReplica::default());
+    let projections = start(&replica, storage);
     assert!(projections.open_damage().is_empty(), "{:?}", projections.open_damage());
-    machine.replace(world.machine.applied(), world.machine.read(ClusterState::clone));
+    replica.replace(world.replica.applied(), world.replica.read(ClusterState::clone));
     match peer {
         Some(peer) => projections.fetch_from(peer),
         None => assert!(projections.missing_ends().await.expect("running").is_empty()),
     }
-    projections.wait_folded(machine.applied()).await.expect("complete");
+    projections.wait_folded(replica.applied()).await.expect("complete");
     let head = world.head(ARRIVED);
     assert_eq!(projections.verify(ARRIVED, Some(head)), Ok(head));
     projections.stop().await.expect("written");
     let replayed = replay(&EventLog::open(storage.files()).expect("opens"), None).expect("intact");
-    assert_eq!(replayed.replica.state_hash(), world.machine.read(ClusterState::state_hash));
+    assert_eq!(replayed.replica.state_hash(), world.replica.read(ClusterState::state_hash));
     projections.statistics(ARRIVED)
 }
 
@@ -166,7 +166,7 @@ fn the_lost_first_file_of_an_arrival_is_reported_and_repaired() {
         let intact = peer(&storage.copy());
         let first = projections.log().extents(ARRIVED).remove(0);
         storage.files().remove(&first.file).expect("memory");
-        let projections = start(&target.machine, &storage);
+        let projections = start(&target.replica, &storage);
         assert!(projections.open_damage().iter().any(|(part, _)| *part == first.part()));
         for (part, _) in projections.open_damage() {
             projections.repair(part, Some(&*intact)).await.expect("the peer has it");

@@ -63,17 +63,17 @@ fn more(world: &mut World) {
 
 /// A node that saw the first entries, then a snapshot, then the rest.
 async fn behind(world: &World, storage: &Arc<FakeStorage>, seen: usize) -> (Arc<LocalReplica>, Projections) {
-    let machine = Arc::new(LocalReplica::default());
-    let projections = Projections::start(machine.clone(), storage.clone(), storage.files()).expect("empty");
+    let replica = Arc::new(LocalReplica::default());
+    let projections = Projections::start(replica.clone(), storage.clone(), storage.files()).expect("empty");
     for (index, commands) in world.entries.iter().take(seen) {
-        machine.apply(*index, commands).expect("of this version");
+        replica.apply(*index, commands).expect("of this version");
     }
-    projections.wait_folded(machine.applied()).await.expect("folded");
+    projections.wait_folded(replica.applied()).await.expect("folded");
     let mut snapshot = Vec::new();
-    let (index, frozen) = world.machine.freeze();
+    let (index, frozen) = world.replica.freeze();
     frozen.write_to(&mut snapshot).expect("memory");
-    machine.restore(index, &mut snapshot.as_slice()).expect("a snapshot");
-    (machine, projections)
+    replica.restore(index, &mut snapshot.as_slice()).expect("a snapshot");
+    (replica, projections)
 }
 
 #[test]
@@ -81,18 +81,18 @@ fn a_gap_is_fetched_and_the_models_are_as_if_there_had_been_none() {
     let (world, full) = folded(busy);
     let storage = Arc::new(FakeStorage::default());
     local(async {
-        let (machine, projections) = behind(&world, &storage, 40).await;
+        let (replica, projections) = behind(&world, &storage, 40).await;
         tokio::time::sleep(std::time::Duration::from_millis(120)).await;
         assert!(!projections.complete(), "history reads go elsewhere");
-        assert!(projections.folded() < machine.applied());
-        let heads = machine.read(|replica| {
+        assert!(projections.folded() < replica.applied());
+        let heads = replica.read(|replica| {
             (0..).map(TenantId).zip(replica.tenants().iter().map(|t| t.head)).collect::<Vec<_>>()
         });
         let missing = projections.log().missing(heads);
         assert!(missing.iter().any(|missing| missing.tenant == ACME && missing.replica == world.head(ACME)));
         projections.fetch_from(Peer::of(&full, Vec::new()));
         projections.wait_complete().await.expect("fetched");
-        projections.wait_folded(machine.applied()).await.expect("folded");
+        projections.wait_folded(replica.applied()).await.expect("folded");
         projections.stop().await.expect("written");
     });
     assert_same(&full, &storage);
@@ -104,16 +104,16 @@ fn records_applied_during_a_gap_are_stored_eventually() {
     let storage = Arc::new(FakeStorage::default());
     let peer_storage = Arc::new(FakeStorage::default());
     local(async {
-        let peer = Projections::start(world.machine.clone(), peer_storage.clone(), peer_storage.files())
+        let peer = Projections::start(world.replica.clone(), peer_storage.clone(), peer_storage.files())
             .expect("empty");
         busy(&mut world);
-        let (machine, projections) = behind(&world, &storage, 40).await;
-        let from = world.machine.applied();
+        let (replica, projections) = behind(&world, &storage, 40).await;
+        let from = world.replica.applied();
         more(&mut world);
         peer.stop().await.expect("written");
-        world.replayed_on(&machine, from);
+        world.replayed_on(&replica, from);
         projections.fetch_from(Peer::of(&peer_storage, Vec::new()));
-        projections.wait_folded(machine.applied()).await.expect("fetched and folded");
+        projections.wait_folded(replica.applied()).await.expect("fetched and folded");
         projections.stop().await.expect("written");
     });
     assert_same(&peer_storage, &storage);
@@ -136,9 +136,9 @@ fn an_invalid_response_is_rejected_and_the_fetch_is_retried() {
         },
     ];
     local(async {
-        let (machine, projections) = behind(&world, &storage, 40).await;
+        let (replica, projections) = behind(&world, &storage, 40).await;
         projections.fetch_from(Peer::of(&full, corrupt));
-        projections.wait_folded(machine.applied()).await.expect("fetched in the end");
+        projections.wait_folded(replica.applied()).await.expect("fetched in the end");
         projections.stop().await.expect("written");
     });
     assert_same(&full, &storage);
@@ -166,8 +166,8 @@ fn nothing_counts_as_synced_while_records_are_missing() {
     let (world, full) = folded(busy);
     let storage = Arc::new(FakeStorage::default());
     local(async {
-        let (machine, projections) = behind(&world, &storage, 40).await;
-        let mut synced = projections.synced(machine.applied());
+        let (replica, projections) = behind(&world, &storage, 40).await;
+        let mut synced = projections.synced(replica.applied());
         let early = tokio::time::timeout(std::time::Duration::from_millis(150), &mut synced).await;
         assert!(early.is_err(), "the log must not be purged past the missing records");
         projections.fetch_from(Peer::of(&full, Vec::new()));
@@ -181,16 +181,16 @@ fn nothing_counts_as_synced_while_records_are_missing() {
 fn a_restart_from_an_own_snapshot_is_no_gap() {
     let (world, storage) = folded(busy);
     local(async {
-        let machine = Arc::new(LocalReplica::default());
+        let replica = Arc::new(LocalReplica::default());
         let projections =
-            Projections::start(machine.clone(), storage.clone(), storage.files()).expect("opens");
+            Projections::start(replica.clone(), storage.clone(), storage.files()).expect("opens");
         let mut snapshot = Vec::new();
-        let (index, frozen) = world.machine.freeze();
+        let (index, frozen) = world.replica.freeze();
         frozen.write_to(&mut snapshot).expect("memory");
-        machine.restore(index, &mut snapshot.as_slice()).expect("a snapshot");
+        replica.restore(index, &mut snapshot.as_slice()).expect("a snapshot");
         projections.wait_folded(index).await.expect("nothing is missing");
         assert!(projections.complete());
-        let head = machine.read(|replica| replica.task(ACME, TaskId(1)).expect("there").stream);
+        let head = replica.read(|state| state.task(ACME, TaskId(1)).expect("there").stream);
         assert_eq!(projections.stream(ACME, TaskId(1), head, 0, 5).expect("threaded").records.len(), 5);
     });
 }

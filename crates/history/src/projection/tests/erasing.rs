@@ -54,15 +54,15 @@ pub(super) async fn deleted(projections: &Projections, world: &mut World, files:
             write(projections, open.tenant, open.id, if open.tenant == ACME { PLANTED } else { "theirs" });
         }
         world.create("acme", 2 + round, &planted);
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
     }
     let deletion = TenantDeletion { tenant: "acme".into(), since: Since };
     world.client("operations", Request::DeleteTenant(deletion)).expect("deleted");
-    projections.synced(world.machine.applied()).await.expect("written");
+    projections.synced(world.replica.applied()).await.expect("written");
     let found = files_with_marker(files);
     let is_in = |kind: &str| found.iter().any(|name| name.ends_with(kind));
     assert!([".events", ".open", ".output"].into_iter().filter(|kind| is_in(kind)).count() > 1, "{found:?}");
-    world.machine.read(|state| state.deletions()[&ACME])
+    world.replica.read(|state| state.deletions()[&ACME])
 }
 
 #[track_caller]
@@ -79,7 +79,7 @@ fn a_deleted_tenants_data_is_in_no_file_and_other_tenants_are_unchanged() {
     let (world, deletion) = local(async {
         let mut world = World::default();
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
         let deletion = deleted(&projections, &mut world, &storage.files()).await;
         let theirs = world.open().first().expect("one is open").id;
         // The tenant is recreated before the node has erased the old data.
@@ -87,7 +87,7 @@ fn a_deleted_tenants_data_is_in_no_file_and_other_tenants_are_unchanged() {
         world.client("acme", Request::RunTask { task: TaskId(1) }).expect("runs");
         let later = world.open().iter().find(|open| open.tenant == ACME).expect("it runs").id;
         write(&projections, ACME, later, "later");
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
 
         assert!(projections.erase(ACME, deletion).await.expect("erased"));
         assert_eq!(files_with_marker(&storage.files()), [""; 0]);
@@ -137,17 +137,17 @@ fn a_deleted_tenants_data_is_in_no_file_and_other_tenants_are_unchanged() {
 fn check_fetched(world: &World, storage: &FakeStorage, deletion: Deletion, seen: usize) {
     let other = Arc::new(FakeStorage::default());
     local(async {
-        let machine = Arc::new(LocalReplica::default());
-        let projections = Projections::start(machine.clone(), other.clone(), other.files()).expect("empty");
+        let replica = Arc::new(LocalReplica::default());
+        let projections = Projections::start(replica.clone(), other.clone(), other.files()).expect("empty");
         for (index, commands) in world.entries.iter().take(seen) {
-            machine.apply(*index, commands).expect("of this version");
+            replica.apply(*index, commands).expect("of this version");
         }
-        projections.synced(machine.applied()).await.expect("written");
+        projections.synced(replica.applied()).await.expect("written");
         assert_eq!(files_with_marker(&other.files()).is_empty(), seen == 0);
-        let (index, state) = world.machine.freeze();
+        let (index, state) = world.replica.freeze();
         let mut snapshot = Vec::new();
         state.write_to(&mut snapshot).expect("memory");
-        machine.restore(index, &mut snapshot.as_slice()).expect("a snapshot");
+        replica.restore(index, &mut snapshot.as_slice()).expect("a snapshot");
         projections.fetch_from(Arc::new(Peer(EventLog::open(storage.files()).expect("opens"))));
         projections.wait_complete().await.expect("fetched");
         projections.erase(ACME, deletion).await.expect("erased");
@@ -164,7 +164,7 @@ fn an_interrupted_erasure_resumes_at_the_next_start() {
     let (world, deletion, before) = local(async {
         let mut world = World::default();
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
         let deletion = deleted(&projections, &mut world, &storage.files()).await;
         let before = storage.files().steps();
         assert!(projections.erase(ACME, deletion).await.expect("erased"));
@@ -175,10 +175,10 @@ fn an_interrupted_erasure_resumes_at_the_next_start() {
         let crashed = Arc::new(FakeStorage::with(Arc::new(storage.files().crashed(cut, cut % 9))));
         assert_chains_verify(&EventLog::open(crashed.files()).expect("opens"), &world);
         local(async {
-            let machine = Arc::new(LocalReplica::default());
+            let replica = Arc::new(LocalReplica::default());
             let projections =
-                Projections::start(machine.clone(), crashed.clone(), crashed.files()).expect("opens");
-            world.replayed_on(&machine, 0);
+                Projections::start(replica.clone(), crashed.clone(), crashed.files()).expect("opens");
+            world.replayed_on(&replica, 0);
             projections.erase(ACME, deletion).await.expect("erased");
             projections.stop().await.expect("written");
         });

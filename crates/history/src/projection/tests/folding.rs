@@ -30,8 +30,8 @@ proptest! {
         let which = if Tree::DERIVED[which] == Tree::QuarterHours { Tree::Checkpoints } else { Tree::DERIVED[which] };
         rebuilt.clear(which).expect("memory");
         local(async {
-            let projections = Projections::start(world.machine.clone(), rebuilt.clone(), rebuilt.files()).expect("opens");
-            projections.wait_folded(world.machine.applied()).await.expect("folded");
+            let projections = Projections::start(world.replica.clone(), rebuilt.clone(), rebuilt.files()).expect("opens");
+            projections.wait_folded(world.replica.applied()).await.expect("folded");
             projections.stop().await.expect("rebuilt");
         });
         assert_same(&storage, &rebuilt);
@@ -44,11 +44,11 @@ proptest! {
         let (expected_world, expected) = folded(|world| world.play(&numbers));
         let storage = Arc::new(FakeStorage::default());
         let crashed = local(async {
-            let machine = Arc::new(LocalReplica::default());
-            let projections = Projections::start(machine.clone(), storage.clone(), storage.files()).expect("empty");
+            let replica = Arc::new(LocalReplica::default());
+            let projections = Projections::start(replica.clone(), storage.clone(), storage.files()).expect("empty");
             let cut = cut % expected_world.entries.len();
             for (place, (index, commands)) in expected_world.entries.iter().enumerate().take(cut) {
-                machine.apply(*index, commands).expect("of this version");
+                replica.apply(*index, commands).expect("of this version");
                 if place == cut / 3 {
                     projections.synced(*index).await.expect("synced");
                 } else if place % 16 == 0 {
@@ -60,10 +60,10 @@ proptest! {
         });
         let restarted = Arc::new(crashed);
         local(async {
-            let machine = Arc::new(LocalReplica::default());
-            let projections = Projections::start(machine.clone(), restarted.clone(), restarted.files()).expect("opens");
-            expected_world.replayed_on(&machine, 0);
-            projections.wait_folded(machine.applied()).await.expect("folded");
+            let replica = Arc::new(LocalReplica::default());
+            let projections = Projections::start(replica.clone(), restarted.clone(), restarted.files()).expect("opens");
+            expected_world.replayed_on(&replica, 0);
+            projections.wait_folded(replica.applied()).await.expect("folded");
             projections.stop().await.expect("written");
         });
         assert_same(&expected, &restarted);
@@ -73,9 +73,9 @@ proptest! {
     fn every_open_execution_has_the_same_status_in_the_model_and_the_state(numbers in numbers()) {
         local(async {
             let mut world = World::default();
-            let projections = Projections::start(world.machine.clone(), Arc::new(FakeStorage::default()), Arc::new(FakeFiles::default())).expect("empty");
+            let projections = Projections::start(world.replica.clone(), Arc::new(FakeStorage::default()), Arc::new(FakeFiles::default())).expect("empty");
             world.play(&numbers);
-            projections.wait_folded(world.machine.applied()).await.expect("folded");
+            projections.wait_folded(world.replica.applied()).await.expect("folded");
             for open in world.open() {
                 let row = projections.execution(open.tenant, open.id).expect("memory").expect("folded");
                 assert_eq!(
@@ -103,12 +103,12 @@ proptest! {
     fn metrics_are_the_same_however_they_are_aggregated(numbers in numbers(), cut in 0..160_usize) {
         local(async {
             let mut world = World::default();
-            let projections = Projections::start(world.machine.clone(), Arc::new(FakeStorage::default()), Arc::new(FakeFiles::default())).expect("empty");
+            let projections = Projections::start(world.replica.clone(), Arc::new(FakeStorage::default()), Arc::new(FakeFiles::default())).expect("empty");
             let (first, second) = numbers.split_at(cut % numbers.len());
             world.play(first);
-            projections.synced(world.machine.applied()).await.expect("written");
+            projections.synced(world.replica.applied()).await.expect("written");
             world.play(second);
-            projections.wait_folded(world.machine.applied()).await.expect("folded");
+            projections.wait_folded(world.replica.applied()).await.expect("folded");
             let from = Timestamp(0);
             let to = Timestamp(i64::MAX);
             for tenant in [ACME, TenantId(2)] {
@@ -142,11 +142,11 @@ proptest! {
         local(async {
             let crashed = Arc::new(storage.crashed(kept.min(storage.unsynced())));
             crashed.clear(Tree::QuarterHours).expect("memory");
-            let machine = Arc::new(LocalReplica::default());
+            let replica = Arc::new(LocalReplica::default());
             let files = crashed.files();
-            let projections = Projections::start(machine.clone(), crashed.clone(), files).expect("opens");
-            world.replayed_on(&machine, 0);
-            projections.wait_folded(machine.applied()).await.expect("folded");
+            let projections = Projections::start(replica.clone(), crashed.clone(), files).expect("opens");
+            world.replayed_on(&replica, 0);
+            projections.wait_folded(replica.applied()).await.expect("folded");
             for tenant in [ACME, TenantId(2)] {
                 let mut one_by_one = ExecutionAggregates::default();
                 let mut by_quarter_hour = ExecutionAggregates::default();
@@ -168,10 +168,10 @@ fn duplicate_records_change_nothing() {
     let (world, storage) = folded(|world| world.play(&[3, 16, 5, 44, 7, 8, 200, 9, 1, 2, 3, 4, 5, 6]));
     let before = storage.copy();
     local(async {
-        let machine = Arc::new(LocalReplica::default());
+        let replica = Arc::new(LocalReplica::default());
         let projections =
-            Projections::start(machine.clone(), storage.clone(), storage.files()).expect("opens");
-        world.replayed_on(&machine, 0);
+            Projections::start(replica.clone(), storage.clone(), storage.files()).expect("opens");
+        world.replayed_on(&replica, 0);
         projections.stop().await.expect("the same again");
     });
     assert_same(&before, &storage);
@@ -181,13 +181,13 @@ fn duplicate_records_change_nothing() {
 fn a_conflicting_duplicate_record_stops_the_node() {
     let (world, storage) = folded(|world| world.play(&[3, 16, 5, 44, 7, 8]));
     local(async {
-        let machine = Arc::new(LocalReplica::default());
+        let replica = Arc::new(LocalReplica::default());
         let projections =
-            Projections::start(machine.clone(), storage.clone(), storage.files()).expect("opens");
+            Projections::start(replica.clone(), storage.clone(), storage.files()).expect("opens");
         let (index, _) = world.entries[0];
         let mut other = World::default();
         other.join(77);
-        machine.apply(index, &other.entries[0].1).expect("of this version");
+        replica.apply(index, &other.entries[0].1).expect("of this version");
         let failure = projections.failed().await;
         assert!(matches!(&*failure, Failure::Diverged { sequence: 1, .. }), "{failure}");
         assert!(projections.synced(index).await.is_err(), "nothing more is acknowledged");
@@ -201,10 +201,10 @@ fn a_failed_write_is_reported_to_waiters() {
     local(async {
         let mut world = World::default();
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
         world.join(1);
         storage.fail();
-        let error = projections.synced(world.machine.applied()).await.expect_err("the disk is full");
+        let error = projections.synced(world.replica.applied()).await.expect_err("the disk is full");
         assert!(error.to_string().contains("no space left"), "{error}");
         assert!(matches!(&*projections.failed().await, Failure::Storage(_)));
     });
@@ -228,9 +228,9 @@ fn synced_data_survives_a_crash() {
     let head = local(async {
         let mut world = World::default();
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
         world.play(&[1, 2, 3, 4, 5, 6, 7, 8]);
-        projections.synced(world.machine.applied()).await.expect("synced");
+        projections.synced(world.replica.applied()).await.expect("synced");
         world.head(ACME)
     });
     let log = EventLog::open(storage.crashed(0).files()).expect("opens");
@@ -346,18 +346,18 @@ fn a_reopened_execution_keeps_its_attempts() {
         let mut world = World::default();
         let storage = Arc::new(FakeStorage::default());
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
         world.join(1);
         world.create("acme", 1, &world::definition());
         world.fire(ACME, 1, 0);
         let open = world.open()[0].clone();
         world.report(&open, super::world::failed());
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
         let failed = projections.execution(ACME, open.id).expect("memory").expect("there");
         assert_eq!(failed.status, Status::Failed);
         world.retry("acme", &failed).expect("reopened");
         world.complete_all();
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
         let row = projections.execution(ACME, open.id).expect("memory").expect("there");
         assert_eq!((row.status, row.attempt, row.attempts.len()), (Status::Succeeded, 2, 2));
         assert_eq!(
@@ -386,7 +386,7 @@ fn lateness_and_fires_are_counted() {
     local(async {
         let mut world = World::default();
         let projections = Projections::start(
-            world.machine.clone(),
+            world.replica.clone(),
             Arc::new(FakeStorage::default()),
             Arc::new(FakeFiles::default()),
         )
@@ -398,7 +398,7 @@ fn lateness_and_fires_are_counted() {
             world.complete_all();
         }
         world.client("acme", Request::RunTask { task: TaskId(1) }).expect("runs");
-        projections.wait_folded(world.machine.applied()).await.expect("folded");
+        projections.wait_folded(world.replica.applied()).await.expect("folded");
         let statistics = projections.statistics(ACME);
         assert_eq!((statistics.fires(), statistics.recent_fires()), (11, 10));
         assert_eq!(statistics.lateness(500).map(|span| span.0), Some(1));
@@ -412,7 +412,7 @@ fn the_last_event_of_a_deleted_task_is_found() {
     local(async {
         let mut world = World::default();
         let projections = Projections::start(
-            world.machine.clone(),
+            world.replica.clone(),
             Arc::new(FakeStorage::default()),
             Arc::new(FakeFiles::default()),
         )
@@ -430,7 +430,7 @@ fn the_last_event_of_a_deleted_task_is_found() {
         world
             .client("acme", Request::DeleteTask { task: TaskId(1), expected_version: None })
             .expect("deleted");
-        projections.wait_folded(world.machine.applied()).await.expect("folded");
+        projections.wait_folded(world.replica.applied()).await.expect("folded");
         let head = projections.last_of_stream(ACME, TaskId(1)).expect("memory").expect("noted");
         let page = projections.stream(ACME, TaskId(1), head, 0, 100).expect("threaded");
         let names: Vec<_> = page.records.iter().map(|record| record.event.name()).collect();
@@ -443,15 +443,15 @@ fn the_last_event_of_a_deleted_task_is_found() {
 fn the_log_waits_while_too_much_is_not_folded() {
     use futures::FutureExt as _;
     local(async {
-        let machine = Arc::new(LocalReplica::default());
+        let replica = Arc::new(LocalReplica::default());
         let projections = Projections::start(
-            machine.clone(),
+            replica.clone(),
             Arc::new(FakeStorage::default()),
             Arc::new(FakeFiles::default()),
         )
         .expect("empty");
         assert!(projections.ready().now_or_never().is_some());
-        (1..=10_000).for_each(|index| machine.advance(index));
+        (1..=10_000).for_each(|index| replica.advance(index));
         assert_eq!(projections.lag(), 10_000);
         assert!(projections.ready().now_or_never().is_none());
         projections.ready().await;
@@ -466,15 +466,15 @@ fn the_log_waits_while_too_much_is_not_folded() {
 fn checkpoints_wait_for_the_entries_whose_records_were_recovered() {
     let (world, before) = folded(|world| world.play(&(0..40).collect::<Vec<u8>>()));
     let storage = Arc::new(FakeStorage::with(before.files()));
-    let machine = Arc::<LocalReplica>::default();
+    let replica = Arc::<LocalReplica>::default();
     let reached = || checkpoints(&*storage).expect("memory").expect("there").get(&ACME).map(|at| at.sequence);
     local(async {
         tokio::time::pause();
         let projections =
-            Projections::start(machine.clone(), storage.clone(), storage.files()).expect("intact");
+            Projections::start(replica.clone(), storage.clone(), storage.files()).expect("intact");
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(reached(), None);
-        world.replayed_on(&machine, 0);
+        world.replayed_on(&replica, 0);
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(reached(), Some(world.head(ACME).sequence));
         projections.stop().await.expect("written");

@@ -64,7 +64,7 @@ fn lists_are_complete_across_memory_and_storage() {
         let mut world = World::default();
         let storage = Arc::new(FakeStorage::default());
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
         twice(&world::definition())(&mut world);
         for round in 0..40 {
             world.fire(ACME, 1 + round % 2, 0);
@@ -72,10 +72,10 @@ fn lists_are_complete_across_memory_and_storage() {
                 world.complete_all();
             }
             if round == 20 {
-                projections.synced(world.machine.applied()).await.expect("written");
+                projections.synced(world.replica.applied()).await.expect("written");
             }
         }
-        projections.wait_folded(world.machine.applied()).await.expect("folded");
+        projections.wait_folded(world.replica.applied()).await.expect("folded");
         assert!(projections.backlog() > 0, "some of it is in memory only");
         for limit in [1, 3, 7, 1_000] {
             let found = all(&projections, ExecutionQuery::newest(limit));
@@ -120,7 +120,7 @@ fn a_stream_of_many_events_is_paged_oldest_first() {
     local(async {
         let mut world = World::default();
         let projections = Projections::start(
-            world.machine.clone(),
+            world.replica.clone(),
             Arc::new(FakeStorage::default()),
             Arc::new(FakeFiles::default()),
         )
@@ -131,10 +131,10 @@ fn a_stream_of_many_events_is_paged_oldest_first() {
             world.fire(ACME, 2, 0);
             world.complete_all();
             if round == 250 {
-                projections.synced(world.machine.applied()).await.expect("written");
+                projections.synced(world.replica.applied()).await.expect("written");
             }
         }
-        projections.wait_folded(world.machine.applied()).await.expect("folded");
+        projections.wait_folded(world.replica.applied()).await.expect("folded");
         let head = world.stream(ACME, 1);
         assert!(head.length > 1_000, "{head:?}");
         for limit in [7, 256, 1_000] {
@@ -187,7 +187,7 @@ fn only_expired_executions_are_pruned() {
         let mut world = World::default();
         let storage = Arc::new(FakeStorage::default());
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
         twice(&world::definition())(&mut world);
         world.fire(ACME, 2, 0);
         let kept = world.open()[0].id;
@@ -198,7 +198,7 @@ fn only_expired_executions_are_pruned() {
                 world.report(open, escapement_domain::messages::command::AttemptOutcome::TimedOut);
             });
         }
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
         let later = Timestamp(world.now + 3_600_000);
         assert_eq!(
             projections
@@ -235,14 +235,14 @@ fn a_rare_status_is_found_behind_many_other_executions() {
         let mut world = World::default();
         let storage = Arc::new(FakeStorage::default());
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
         twice(&world::definition())(&mut world);
         let mut ran = |count: usize, fails: bool| -> u64 {
             for _ in 0..count {
                 world.fire(ACME, 1, 0);
                 if fails { world.fail_all() } else { world.complete_all() }
             }
-            world.machine.applied()
+            world.replica.applied()
         };
         ran(5, true);
         let applied = ran(1_000, false);

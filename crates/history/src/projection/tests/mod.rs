@@ -37,7 +37,7 @@ pub(super) fn folded(act: impl FnOnce(&mut World)) -> (World, Arc<FakeStorage>) 
     let world = local(async {
         let mut world = World::default();
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
         act(&mut world);
         projections.stop().await.expect("written");
         world

@@ -35,7 +35,7 @@ fn lines_are_read_in_order_from_memory_and_from_storage() {
         let world = World::default();
         let storage = Arc::new(FakeStorage::default());
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
         let capture = OutputCapture(projections.output().clone());
         let execution = ExecutionId::from_parts(1_000, 1 << 100);
         let first = capture.sink(TenantId(1), execution, 1);

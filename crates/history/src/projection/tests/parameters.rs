@@ -46,7 +46,7 @@ fn parameters_are_stored_once_and_outlive_their_events_with_their_execution() {
         let storage = Arc::new(FakeStorage::default());
         let mut world = World::default();
         let open = |world: &World| {
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens")
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("opens")
         };
         let projections = open(&world);
         world.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).expect("supported");
@@ -70,7 +70,7 @@ fn parameters_are_stored_once_and_outlive_their_events_with_their_execution() {
             if task == KEPT_LONGER {
                 world.complete_all();
             }
-            projections.synced(world.machine.applied()).await.expect("written");
+            projections.synced(world.replica.applied()).await.expect("written");
         }
         projections.stop().await.expect("written");
         let rows = dump(&*storage, Tree::Executions).expect("memory");
@@ -126,7 +126,7 @@ fn check_repair(is_first_file_lost: bool) {
         let [storage, peers] = [(); 2].map(|()| Arc::new(FakeStorage::default()));
         let mut world = World::default();
         let open = |world: &World, storage: &Arc<FakeStorage>| {
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens")
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("opens")
         };
         let projections = open(&world, &storage);
         let peer = open(&world, &peers);
@@ -143,7 +143,7 @@ fn check_repair(is_first_file_lost: bool) {
                 world.complete_all();
             }
             for node in [&projections, &peer] {
-                node.synced(world.machine.applied()).await.expect("written");
+                node.synced(world.replica.applied()).await.expect("written");
             }
         }
         peer.prune_events([(ACME, Timestamp(world.now + 1))].into()).await.expect("pruned");

@@ -45,15 +45,15 @@ fn pruned(tenants: &[TenantId]) -> (World, Arc<FakeStorage>, usize) {
 fn pruned_from(mut world: World, tenants: &[TenantId], bytes_min: u64) -> (World, Arc<FakeStorage>, usize) {
     let storage = Arc::new(FakeStorage::default());
     let (world, steps) = local(async {
-        let machine = Arc::new(LocalReplica::default());
+        let replica = Arc::new(LocalReplica::default());
         let projections =
-            Projections::start(machine.clone(), storage.clone(), storage.files()).expect("empty");
+            Projections::start(replica.clone(), storage.clone(), storage.files()).expect("empty");
         // A file is finished only between two writes.
         for _ in 0..12 {
             fires(&mut world, 100);
             world.complete_all();
-            world.replayed_on(&machine, machine.applied());
-            projections.synced(machine.applied()).await.expect("written");
+            world.replayed_on(&replica, replica.applied());
+            projections.synced(replica.applied()).await.expect("written");
         }
         let steps = storage.files().steps();
         let before: BTreeMap<_, _> = tenants.iter().map(|tenant| (*tenant, Timestamp(world.now))).collect();
@@ -65,9 +65,9 @@ fn pruned_from(mut world: World, tenants: &[TenantId], bytes_min: u64) -> (World
         drop(hold);
         let gone = projections.prune_events(before).await.expect("pruned");
         assert!(gone.removed > bytes_min, "{gone:?}");
-        let applied = machine.applied();
+        let applied = replica.applied();
         fires(&mut world, 40);
-        world.replayed_on(&machine, applied);
+        world.replayed_on(&replica, applied);
         projections.stop().await.expect("written");
         (world, steps)
     });
@@ -78,7 +78,7 @@ fn pruned_from(mut world: World, tenants: &[TenantId], bytes_min: u64) -> (World
 #[track_caller]
 fn assert_leads_to(log: &EventLog, world: &World) {
     let replayed = replay(log, None).expect("intact");
-    assert_eq!(replayed.replica.state_hash(), world.machine.read(ClusterState::state_hash));
+    assert_eq!(replayed.replica.state_hash(), world.replica.read(ClusterState::state_hash));
     for tenant in [TenantId::CLUSTER, ACME, GLOBEX] {
         let head = world.head(tenant);
         assert_eq!(log.verify(tenant, Some(head)), Ok(head));
@@ -108,8 +108,8 @@ fn read_models_are_rebuilt_from_a_pruned_log() {
     let rebuilt = Arc::new(FakeStorage::with(storage.files()));
     let rows = |storage: &Arc<FakeStorage>| {
         local(async {
-            let machine = Arc::new(LocalReplica::default());
-            let projections = Projections::start(machine, storage.clone(), storage.files()).expect("opens");
+            let replica = Arc::new(LocalReplica::default());
+            let projections = Projections::start(replica, storage.clone(), storage.files()).expect("opens");
             projections.wait_complete().await.expect("folded");
             let open = world.open().first().cloned().expect("one is open");
             let row = projections.execution(open.tenant, open.id).expect("readable").expect("there");
@@ -168,20 +168,20 @@ fn a_node_that_lacks_pruned_events_starts_from_its_peers_snapshot() {
     for seen in [0, 60] {
         let storage = Arc::new(FakeStorage::default());
         local(async {
-            let machine = Arc::new(LocalReplica::default());
+            let replica = Arc::new(LocalReplica::default());
             let projections =
-                Projections::start(machine.clone(), storage.clone(), storage.files()).expect("empty");
+                Projections::start(replica.clone(), storage.clone(), storage.files()).expect("empty");
             for (index, commands) in world.entries.iter().take(seen) {
-                machine.apply(*index, commands).expect("of this version");
+                replica.apply(*index, commands).expect("of this version");
             }
-            projections.synced(machine.applied()).await.expect("written");
+            projections.synced(replica.applied()).await.expect("written");
             let mut snapshot = Vec::new();
-            let (index, frozen) = world.machine.freeze();
+            let (index, frozen) = world.replica.freeze();
             frozen.write_to(&mut snapshot).expect("memory");
-            machine.restore(index, &mut snapshot.as_slice()).expect("a snapshot");
+            replica.restore(index, &mut snapshot.as_slice()).expect("a snapshot");
             projections.fetch_from(Arc::new(Peer(EventLog::open(full.files()).expect("opens"))));
             projections.wait_complete().await.expect("fetched");
-            projections.wait_folded(machine.applied()).await.expect("folded");
+            projections.wait_folded(replica.applied()).await.expect("folded");
             let open = world.open().first().cloned().expect("one is open");
             assert!(projections.execution(open.tenant, open.id).expect("readable").is_some());
             projections.stop().await.expect("written");

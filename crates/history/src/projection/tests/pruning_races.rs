@@ -29,8 +29,8 @@ struct Expired {
 impl Expired {
     async fn new() -> Self {
         let storage = Arc::new(FakeStorage::default());
-        let machine = Arc::new(LocalReplica::default());
-        let open = || Projections::start(machine.clone(), storage.clone(), storage.files()).expect("opens");
+        let replica = Arc::new(LocalReplica::default());
+        let open = || Projections::start(replica.clone(), storage.clone(), storage.files()).expect("opens");
         let mut world = World::default();
         world.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).expect("adopted");
         world.join(8);
@@ -43,8 +43,8 @@ impl Expired {
             let result = Sealed::in_clear(Hash::of(&count.to_be_bytes()).0.into());
             world.report(&world.open()[0], AttemptOutcome::Succeeded(Some(result)));
             if count % 200 == 0 {
-                world.replayed_on(&machine, machine.applied());
-                projections.synced(machine.applied()).await.expect("written");
+                world.replayed_on(&replica, replica.applied());
+                projections.synced(replica.applied()).await.expect("written");
             }
         }
         projections.stop().await.expect("written");
@@ -58,9 +58,9 @@ impl Expired {
     fn commit(&mut self, request: Request) -> impl Fn() + Send + Sync + use<> {
         self.world.client("acme", request).expect("accepted");
         let (index, commands) = self.world.entries.last().cloned().expect("an entry");
-        let machine = self.projections.core().machine.clone();
+        let replica = self.projections.core().replica.clone();
         let once = Once::new();
-        move || once.call_once(|| drop(machine.apply(index, &commands).expect("of this version")))
+        move || once.call_once(|| drop(replica.apply(index, &commands).expect("of this version")))
     }
 
     /// Asserts that no event is removed if `interruption` happens while the compaction snapshot is written.

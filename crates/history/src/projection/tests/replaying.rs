@@ -14,7 +14,7 @@ proptest! {
         let (world, storage) = folded(|world| world.play(&numbers));
         let log = EventLog::open(storage.files()).expect("opens");
         let replayed = replay(&log, None).expect("intact");
-        assert_eq!(replayed.replica.state_hash(), world.machine.read(ClusterState::state_hash));
+        assert_eq!(replayed.replica.state_hash(), world.replica.read(ClusterState::state_hash));
     }
 }
 
@@ -27,7 +27,7 @@ fn a_replay_stops_at_the_requested_point() {
         for _ in 0..20 {
             world.fire(ACME, 1, 5);
             world.complete_all();
-            hashes.push((world.machine.applied(), world.now, world.machine.read(ClusterState::state_hash)));
+            hashes.push((world.replica.applied(), world.now, world.replica.read(ClusterState::state_hash)));
             world.now += 100;
         }
     });

@@ -9,7 +9,7 @@ use super::*;
 
 /// Asserts that the rollups match the executions, and returns the scans that reading them took.
 async fn scans_of_rollups(world: &World, projections: &Projections, storage: &FakeStorage) -> usize {
-    projections.synced(world.machine.applied()).await.expect("written");
+    projections.synced(world.replica.applied()).await.expect("written");
     let rows = projections.executions(ACME, &ExecutionQuery::newest(10_000)).expect("memory").items;
     let mut counted = RollupCollector::by_task(None);
     rows.iter().for_each(|row| counted.add(row));
@@ -34,7 +34,7 @@ fn reading_a_changing_quarter_costs_the_same_as_it_grows_and_after_a_restart() {
         let mut scans = Vec::new();
         for is_first in [true, false] {
             let projections =
-                Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens");
+                Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("opens");
             if is_first {
                 world.join(3);
                 (1..=4).for_each(|task| world.create("acme", task, &definition()));
@@ -60,7 +60,7 @@ fn an_attempt_that_did_not_start_leaves_no_maximum_behind() {
         world.now = Timestamp(world.now).floor(QUARTER_HOUR).plus(QUARTER_HOUR).0;
         let storage = Arc::new(FakeStorage::default());
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("opens");
         world.join(1);
         world.create("acme", 1, &definition());
         // A smaller quarter hour has no rollup.

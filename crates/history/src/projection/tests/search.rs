@@ -108,11 +108,11 @@ fn searches_and_groups_follow_restarts_retries_and_pruning() {
         let storage = Arc::new(FakeStorage::default());
         let mut world = World::default();
         let open = |world: &World| {
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens")
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("opens")
         };
         let projections = open(&world);
         run_jobs(&mut world);
-        projections.wait_folded(world.machine.applied()).await.expect("folded");
+        projections.wait_folded(world.replica.applied()).await.expect("folded");
         assert_found(&projections);
         projections.stop().await.expect("written");
 
@@ -137,12 +137,12 @@ fn searches_and_groups_follow_restarts_retries_and_pruning() {
         for row in &projections.scan_executions(ACME, &rare, None, &|_| true).expect("readable").items[..2] {
             world.retry("acme", row).expect("reopened");
         }
-        projections.wait_folded(world.machine.applied()).await.expect("folded");
+        projections.wait_folded(world.replica.applied()).await.expect("folded");
         assert_eq!(group_sizes(&projections), [108, 10]);
 
         world.now += 5_000;
         world.fail_all();
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
         assert_eq!(group_sizes(&projections), [108, 10, 2]);
 
         projections
@@ -158,7 +158,7 @@ fn a_timeout_without_an_error_is_found_as_a_timeout() {
         let storage = Arc::new(FakeStorage::default());
         let mut world = World::default();
         let projections =
-            Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("opens");
+            Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("opens");
         world.scheduler(Request::AdoptFormat { version: VERSION, since: Since }).expect("supported");
         world.join(1);
         world.create("acme", 1, &world::definition());
@@ -166,7 +166,7 @@ fn a_timeout_without_an_error_is_found_as_a_timeout() {
         let open = world.open();
         world.report(&open[0], AttemptOutcome::TimedOut);
 
-        projections.wait_folded(world.machine.applied()).await.expect("folded");
+        projections.wait_folded(world.replica.applied()).await.expect("folded");
         assert_eq!(numbers(&projections, &|it| it.error = Some("timed out".into())), [1]);
         assert_eq!(group_sizes(&projections), [1]);
     });

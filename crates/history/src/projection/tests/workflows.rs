@@ -16,7 +16,7 @@ use super::*;
 fn start(world: &mut World, items: u32) -> (Projections, ExecutionId) {
     let storage = Arc::new(FakeStorage::default());
     let projections =
-        Projections::start(world.machine.clone(), storage.clone(), storage.files()).expect("empty");
+        Projections::start(world.replica.clone(), storage.clone(), storage.files()).expect("empty");
     world
         .scheduler(Request::AdoptFormat { version: Capability::Workflows.since(), since: Since })
         .expect("supported");
@@ -48,7 +48,7 @@ fn steps_are_listed_only_with_their_run() {
         let (projections, run) = start(&mut world, 600);
         world.complete_all();
         for (status, is_stored) in [(Status::Running, false), (Status::Succeeded, true)] {
-            projections.synced(world.machine.applied()).await.expect("written");
+            projections.synced(world.replica.applied()).await.expect("written");
             let newest = ExecutionQuery::newest(10);
             let by_task = ExecutionQuery { task: Some(TaskId(1)), ..newest };
             for query in [newest, by_task, ExecutionQuery { status: Some(status), ..newest }] {
@@ -81,10 +81,10 @@ fn steps_are_pruned_with_their_run_and_never_while_it_is_open() {
         };
         world.complete_all();
         world.now += 2 * 3_600_000;
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
         assert_eq!(prune(world.now), 0, "the run is open");
         world.complete_all();
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
         assert_eq!(prune(world.now), 0, "`build` is old, but its run is not");
         assert_eq!(prune(world.now + 2 * 3_600_000), 4);
         assert_eq!(of_run(&projections, run), []);
@@ -101,7 +101,7 @@ fn a_retried_run_remembers_its_requesters_and_kept_steps_even_if_its_row_was_pru
         for open in world.open() {
             world.report(&open, AttemptOutcome::Cancelled);
         }
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
         let row = projections.execution(ACME, run).expect("memory").expect("a row");
         let requesters = row.workflow.as_ref().expect("a workflow").requesters.clone();
         assert_eq!((row.status, &requesters), (Status::Cancelled, &vec![Arc::from("ann")]));
@@ -135,14 +135,14 @@ fn a_retried_run_remembers_its_requesters_and_kept_steps_even_if_its_row_was_pru
             attempts: row.attempt,
             retry_items: None,
             cause: None,
-            as_of: world.machine.applied(),
+            as_of: world.replica.applied(),
             run: None,
             binding: row.binding.clone(),
             workflow: Some(Box::new(workflow)),
             skip: None,
         };
         world.client("acme", Request::RetryExecution(Box::new(reopening))).expect("it has ended");
-        projections.synced(world.machine.applied()).await.expect("written");
+        projections.synced(world.replica.applied()).await.expect("written");
         let row = projections.execution(ACME, run).expect("memory").expect("a row");
         let workflow = row.workflow.as_ref().expect("a workflow");
         assert_eq!((workflow.round, workflow.step(0).kept, workflow.step(1).items), (2, status, Some(1)));

@@ -41,7 +41,7 @@ pub(in super::super) fn local<T>(test: impl Future<Output = T>) -> T {
 
 /// A machine with the commands that it was given so far.
 pub(in super::super) struct World {
-    pub(in super::super) machine: Arc<LocalReplica>,
+    pub(in super::super) replica: Arc<LocalReplica>,
     pub(in super::super) entries: Vec<(u64, Vec<Bytes>)>,
     pub(in super::super) now: i64,
     published: UnboundedReceiver<Applied>,
@@ -53,14 +53,14 @@ pub(in super::super) struct World {
 
 impl Default for World {
     fn default() -> Self {
-        let machine = Arc::new(LocalReplica::default());
-        let ((), published) = machine.subscribe(|_, _| ());
+        let replica = Arc::new(LocalReplica::default());
+        let ((), published) = replica.subscribe(|_, _| ());
         let index = 0;
         let commands = 0;
         let reports = 0;
         let workers = 0;
         let mut world = Self {
-            machine,
+            replica,
             entries: Vec::new(),
             now: 1_000_000,
             published,
@@ -79,7 +79,7 @@ impl World {
         // Logs have gaps where entries of Raft's own are.
         self.index += 1 + self.index % 3;
         let entry = vec![Bytes::from(command.encode())];
-        let responses = self.machine.apply(self.index, &entry).expect("of this version");
+        let responses = self.replica.apply(self.index, &entry).expect("of this version");
         self.entries.push((self.index, entry));
         CommandResponse::decode(&responses[0]).expect("a valid response")
     }
@@ -133,7 +133,7 @@ impl World {
 
     /// Fires the next instant of a task, a little late, and has the one after it follow in a second.
     pub(in super::super) fn fire(&mut self, tenant: TenantId, task: u128, late: i64) {
-        let due = self.machine.read(|replica| {
+        let due = self.replica.read(|replica| {
             let task = replica.task(tenant, TaskId(task))?;
             let due = task.next?;
             let next = Some(Timestamp(due.0 + 1_000));
@@ -153,7 +153,7 @@ impl World {
     }
 
     pub(in super::super) fn open(&self) -> Vec<Arc<Execution>> {
-        self.machine.read(|replica| replica.executions().values().cloned().collect())
+        self.replica.read(|replica| replica.executions().values().cloned().collect())
     }
 
     pub(in super::super) fn report(&mut self, open: &Execution, outcome: AttemptOutcome) {
@@ -227,17 +227,17 @@ impl World {
     }
 
     pub(in super::super) fn head(&self, tenant: TenantId) -> ChainHead {
-        self.machine.read(|replica| replica.tenants()[tenant.0 as usize].head)
+        self.replica.read(|replica| replica.tenants()[tenant.0 as usize].head)
     }
 
     pub(in super::super) fn stream(&self, tenant: TenantId, task: u128) -> Stream {
-        self.machine.read(|replica| replica.task(tenant, TaskId(task)).expect("there").stream)
+        self.replica.read(|replica| replica.task(tenant, TaskId(task)).expect("there").stream)
     }
 
     /// Applies the same entries to another machine.
-    pub(in super::super) fn replayed_on(&self, machine: &LocalReplica, from: u64) {
+    pub(in super::super) fn replayed_on(&self, replica: &LocalReplica, from: u64) {
         for (index, commands) in self.entries.iter().filter(|(index, _)| *index > from) {
-            machine.apply(*index, commands).expect("of this version");
+            replica.apply(*index, commands).expect("of this version");
         }
     }
 
@@ -255,7 +255,7 @@ impl World {
             let open = self.open();
             let picked = open.get(usize::from(*number) % open.len().max(1)).cloned();
             match number % 13 {
-                0 if self.machine.read(|replica| replica.task(tenant, TaskId(task)).is_none()) => {
+                0 if self.replica.read(|replica| replica.task(tenant, TaskId(task)).is_none()) => {
                     self.create(name, task, &kind(*number));
                 }
                 0..=4 => self.fire(tenant, task, i64::from(number % 90)),

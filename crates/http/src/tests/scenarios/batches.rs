@@ -169,7 +169,7 @@ fn a_date_that_is_made_up_or_resolved_is_repeated_only_on_purpose() {
     let workflow = json!({ "name": "flow", "trigger": daily("a", 18)["trigger"], "steps": steps });
     let tasks = [daily("made-up", 18), daily("resolved", 18), workflow].map(|task| api.create_id(&task));
     api.pass(6 * HOUR_MS);
-    let attempts = api.node().machine.read(|state| {
+    let attempts = api.node().replica.read(|state| {
         Vec::from_iter(
             state.executions().values().filter_map(|open| open.grant()?.of_node().map(|_| open.id)),
         )

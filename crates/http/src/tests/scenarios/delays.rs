@@ -37,8 +37,8 @@ fn an_attempt_starts_when_its_host_accepts_it() {
     for mode in ["one", "each"] {
         let api = Client::start();
         api.system.block_on(crate::tests::host_runs::join(&api.api, "web"));
-        let machine = &api.node().machine;
-        let host = (machine.read(|replica| replica.tenant_number("acme")).expect("a tenant"), "web".into());
+        let replica = &api.node().replica;
+        let host = (replica.read(|state| state.tenant_number("acme")).expect("a tenant"), "web".into());
         let send =
             |request| api.node().scheduler(Request::Agent(AgentRequest::Instance(request, Since), Since));
         let connect = |id| {
@@ -46,8 +46,8 @@ fn an_attempt_starts_when_its_host_accepts_it() {
             send(InstanceRequest::Report { agent: host.clone(), report: Some(InstanceReport::of(instance)) })
         };
         let offers = || {
-            machine.read(|replica| {
-                replica.attempts_of(&host).map(|it| (it.id, it.grant().expect("granted").token)).collect()
+            replica.read(|state| {
+                state.attempts_of(&host).map(|it| (it.id, it.grant().expect("granted").token)).collect()
             })
         };
         connect(1);
@@ -98,8 +98,8 @@ fn a_returned_job_has_not_started_and_neither_has_its_workflow_or_caller() {
 
         api.node().advance(18_000);
         let returned = text(&leased, "id").parse().expect("a UUID");
-        let waits = api.node().machine.read(|replica| {
-            replica.execution(returned).expect("open").waits().map(|(_, wait)| (returned, wait)).collect()
+        let waits = api.node().replica.read(|state| {
+            state.execution(returned).expect("open").waits().map(|(_, wait)| (returned, wait)).collect()
         });
         api.node().scheduler(Request::WaitsOver(waits));
         work_for(&api, 5_000);

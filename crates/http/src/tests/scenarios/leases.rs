@@ -239,7 +239,7 @@ fn a_returned_job_counts_in_its_queue_until_its_queue_timeout() {
     let api = Client::start();
     let id = run(&api, &api.create_id(&with(queued("job", "work"), json!({ "queue_timeout": "2s" }))));
     let counts = || {
-        let gauge = api.node().machine.read(|replica| replica.queue_depth());
+        let gauge = api.node().replica.read(|state| state.queue_depth());
         json!([api.get("/api/queues/work")["open"], api.get("/api/executions/status")["queue_depth"], gauge])
     };
 

@@ -181,11 +181,11 @@ impl Client {
 
         // The state machine ignores the deadlines that have not passed.
         let ids = self.execution_ids("");
-        let requests = node.machine.read(|replica| {
-            let open = ids.iter().filter_map(|id| replica.execution(*id));
+        let requests = node.replica.read(|state| {
+            let open = ids.iter().filter_map(|id| state.execution(*id));
             let waits = open.flat_map(|open| open.waits().map(move |(_, wait)| (open.id, wait)));
             let breakers =
-                replica.queue().breakers().filter_map(|(tenant, target, breaker)| match breaker.state {
+                state.queue().breakers().filter_map(|(tenant, target, breaker)| match breaker.state {
                     BreakerState::Open { until } => Some((tenant, target.clone(), until?)),
                     _ => None,
                 });
@@ -204,7 +204,7 @@ impl Client {
     /// Lets the attempts on the node's worker succeed, and those that start as a result.
     fn succeed_running(&self) {
         let is_on_node = |id: &ExecutionId| {
-            self.node().machine.read(|replica| replica.execution(*id)?.grant()?.of_node()).is_some()
+            self.node().replica.read(|state| state.execution(*id)?.grant()?.of_node()).is_some()
         };
         while let Some(id) = self.execution_ids("&status=running").into_iter().find(is_on_node) {
             self.node().succeed(id);
@@ -214,7 +214,7 @@ impl Client {
     /// Lets time pass, while occurrences fire on time and every attempt on the node succeeds at once.
     fn work(&self, ms: i64) {
         let next_attempt = || {
-            self.node().machine.read(|state| {
+            self.node().replica.read(|state| {
                 state.executions().values().find_map(|open| open.grant()?.of_node().map(|_| open.id))
             })
         };

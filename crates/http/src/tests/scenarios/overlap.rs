@@ -4,7 +4,7 @@ use super::*;
 
 /// Ends the attempts that are being cancelled.
 fn stop_cancelled(api: &Client) {
-    let cancelled: Vec<_> = api.node().machine.read(|state| {
+    let cancelled: Vec<_> = api.node().replica.read(|state| {
         state.executions().values().filter(|open| open.cancelling.is_some()).map(|open| open.id).collect()
     });
     for id in cancelled {

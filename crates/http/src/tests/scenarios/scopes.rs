@@ -37,7 +37,7 @@ fn of_qa(name: &str, fields: Value) -> Value {
 /// Starts a task, inspects its attempt, and lets it succeed.
 fn attempt<T>(admin: &Client, task: &str, inspect: impl Fn(&AttemptOrder) -> T) -> T {
     let id = run(admin, task).parse().expect("a UUID");
-    let order = admin.node().machine.read(|replica| order_of(replica, replica.execution(id)?, 0).ok());
+    let order = admin.node().replica.read(|state| order_of(state, state.execution(id)?, 0).ok());
     let found = inspect(&order.expect("an order"));
     admin.node().succeed(id);
     found
@@ -120,7 +120,7 @@ fn a_task_keeps_its_owners_secrets_when_an_administrator_edits_or_restores_it() 
     let admin = Client::start();
     admin.put("/api/secrets/own", &json!({ "value": "some-value", "allow": qa() }));
     admin.put("/api/secrets/other", &json!({ "value": "some-value" }));
-    let guard = secret_guard(admin.node().machine.clone());
+    let guard = secret_guard(admin.node().replica.clone());
     let usable =
         |task: &str| attempt(&admin, task, |order| ["own", "other"].map(|name| guard(order, name).is_ok()));
 

@@ -67,7 +67,7 @@ fn an_occurrence_is_not_repeated_after_its_row_has_expired() {
     api.succeed_running();
 
     let projections = &api.node().projections;
-    api.system.block_on(projections.synced(api.node().machine.applied())).expect("flushed");
+    api.system.block_on(projections.synced(api.node().replica.applied())).expect("flushed");
     projections.prune(NOW.plus(Span::hours(1)), (Span(1), Span(1)), 100, |_, _| false).expect("pruned");
     assert!(executions(&api, &task).is_empty());
     assert!(backfill(&api, &change).is_empty());

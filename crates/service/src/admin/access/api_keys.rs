@@ -120,8 +120,8 @@ impl<'a> AccessService<'a> {
         self.execute_with_key(caller, None, Intent::Shared(Request::Security(request))).await?;
         let created = self
             .deps
-            .machine
-            .read(|replica| replica.security().api_key(text.id).map(|(_, created)| created.into()));
+            .replica
+            .read(|state| state.security().api_key(text.id).map(|(_, created)| created.into()));
         // The key was created, so if it is missing it has been revoked since.
         Ok((created.ok_or(ServiceError::Behind)?, text))
     }
@@ -134,9 +134,9 @@ impl<'a> AccessService<'a> {
     pub async fn api_keys(self, caller: &Caller) -> Result<Vec<ApiKeyView>, ServiceError> {
         caller.may(Permission::ManageTokens)?;
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let keys = tenant.into_iter().flat_map(|tenant| replica.security().api_keys_of(tenant));
+        Ok(self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let keys = tenant.into_iter().flat_map(|tenant| state.security().api_keys_of(tenant));
             keys.map(|(_, stored)| stored.into()).collect()
         }))
     }
@@ -197,8 +197,8 @@ impl<'a> AccessService<'a> {
     }
 
     fn stored_key(self, caller: &Caller, name: &str) -> Option<StoredApiKey> {
-        self.deps.machine.read(|replica| {
-            replica.security().api_key_named(replica.tenant_number(caller.tenant())?, name).cloned()
+        self.deps.replica.read(|state| {
+            state.security().api_key_named(state.tenant_number(caller.tenant())?, name).cloned()
         })
     }
 
@@ -274,14 +274,14 @@ impl<'a> AccessService<'a> {
     /// [`TokenError`] if the key is unknown, is suspended or has expired.
     pub fn holder_of(self, key: &ApiKeyText, custom: &CustomRoles) -> Result<(Principal, bool), TokenError> {
         let now = self.now();
-        self.deps.machine.read(|replica| {
-            let (tenant, stored) = replica.security().api_key(key.id).ok_or(TokenError::UnknownApiKey)?;
+        self.deps.replica.read(|state| {
+            let (tenant, stored) = state.security().api_key(key.id).ok_or(TokenError::UnknownApiKey)?;
             stored.check(&key.digest, now).map_err(|refusal| match refusal {
                 KeyRefusal::Unknown => TokenError::UnknownApiKey,
                 KeyRefusal::Expired => TokenError::Expired,
                 KeyRefusal::Suspended(cause) => suspension_error(&cause),
             })?;
-            let tenant = replica.tenant_name(tenant).ok_or(TokenError::UnknownApiKey)?.to_string();
+            let tenant = state.tenant_name(tenant).ok_or(TokenError::UnknownApiKey)?.to_string();
             let subject = ApiKey::subject(&stored.key.name);
             let roles = stored.key.roles.iter().filter_map(|role| custom.named(role).ok()).collect();
             let is_noted = stored.used_at.is_some_and(|used| now.since(used) < API_KEY_USE_RECORD_INTERVAL);

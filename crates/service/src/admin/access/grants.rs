@@ -135,11 +135,10 @@ impl<'a> AccessService<'a> {
             ));
         }
         may_give(caller, &granted)?;
-        let is_limited = |replica: &ClusterState| {
-            key_of(replica, caller.tenant(), &grant.subject)
-                .is_some_and(|key| key.limits.restricts_resources())
+        let is_limited = |state: &ClusterState| {
+            key_of(state, caller.tenant(), &grant.subject).is_some_and(|key| key.limits.restricts_resources())
         };
-        if self.deps.machine.read(is_limited) {
+        if self.deps.replica.read(is_limited) {
             return Err(ServiceError::invalid("/subject", "this API key is limited to labels or queues, which a grant cannot widen; create a key with `--no-role`".into()));
         }
         grant.is_vouched = self.workflow_service().vouches_for(caller, &grant.role);
@@ -176,9 +175,9 @@ impl<'a> AccessService<'a> {
     /// A tenant's grants in this node's state. The caller checks permissions.
     #[must_use]
     pub fn stored_grants(self, tenant: &str) -> Vec<(Arc<str>, StoredGrant)> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(tenant);
-            let all = tenant.into_iter().flat_map(|tenant| replica.security().grants_of(tenant));
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(tenant);
+            let all = tenant.into_iter().flat_map(|tenant| state.security().grants_of(tenant));
             all.map(|(name, stored)| (name.clone(), stored.clone())).collect()
         })
     }

@@ -55,9 +55,9 @@ impl<'a> AccessService<'a> {
     pub async fn revoked_tokens(self, caller: &Caller) -> Result<Vec<RevokedTokenView>, ServiceError> {
         caller.may(Permission::ManageTokens)?;
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let revoked = tenant.into_iter().flat_map(|tenant| replica.security().revoked_tokens_of(tenant));
+        Ok(self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let revoked = tenant.into_iter().flat_map(|tenant| state.security().revoked_tokens_of(tenant));
             let view = |(id, token): (&Arc<str>, &RevokedToken)| RevokedTokenView {
                 id: id.clone(),
                 expires_at: token.expires_at,

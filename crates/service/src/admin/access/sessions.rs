@@ -17,7 +17,7 @@ impl<'a> AccessService<'a> {
     /// Whether every node reads session cookies.
     #[must_use]
     pub fn supports_sessions(self) -> bool {
-        self.deps.machine.supports(Capability::SignOuts)
+        self.deps.replica.supports(Capability::SignOuts)
     }
 
     /// Ends one of the caller's sessions. Each node rejects its cookie once it has applied that.
@@ -36,9 +36,9 @@ impl<'a> AccessService<'a> {
     /// # Errors
     /// [`TokenError::SignedOut`].
     pub fn check_not_signed_out(self, user: &Principal, session: SessionId) -> Result<(), TokenError> {
-        let is_signed_out = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(&user.tenant);
-            tenant.is_some_and(|tenant| replica.security().is_signed_out(tenant, &user.subject, session))
+        let is_signed_out = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(&user.tenant);
+            tenant.is_some_and(|tenant| state.security().is_signed_out(tenant, &user.subject, session))
         });
         if is_signed_out { Err(TokenError::SignedOut) } else { Ok(()) }
     }

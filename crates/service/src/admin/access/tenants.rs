@@ -23,10 +23,10 @@ impl<'a> AccessService<'a> {
     pub async fn delete_tenant(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         caller.may(Permission::ManageCluster)?;
         self.barrier().await?;
-        let will_be_rejected = self.deps.machine.read(|replica| {
-            replica
+        let will_be_rejected = self.deps.replica.read(|state| {
+            state
                 .tenant_number(tenant)
-                .is_some_and(|number| replica.legal_holds().has_any(number) || replica.is_moving(number))
+                .is_some_and(|number| state.legal_holds().has_any(number) || state.is_moving(number))
         });
         if !will_be_rejected {
             self.notification_service().close_pagers_of(tenant).await;

@@ -69,10 +69,10 @@ impl<'a> AccessService<'a> {
     }
 
     fn would_suspend(self, tenant: &str, subject: &Arc<str>, key: &str) -> bool {
-        self.deps.machine.read(|replica| {
-            let is_known = |tenant| replica.security().keys_known_to(tenant, subject).contains(key);
-            Capability::KeySuspensions.is_in(replica.format())
-                && replica.tenant_number(tenant).is_some_and(is_known)
+        self.deps.replica.read(|state| {
+            let is_known = |tenant| state.security().keys_known_to(tenant, subject).contains(key);
+            Capability::KeySuspensions.is_in(state.format())
+                && state.tenant_number(tenant).is_some_and(is_known)
         })
     }
 
@@ -95,9 +95,9 @@ impl<'a> AccessService<'a> {
     pub async fn disabled_users(self, caller: &Caller) -> Result<Vec<DisabledUserView>, ServiceError> {
         caller.may(Permission::ManageTokens)?;
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let users = tenant.into_iter().flat_map(|tenant| replica.security().disabled_users_of(tenant));
+        Ok(self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let users = tenant.into_iter().flat_map(|tenant| state.security().disabled_users_of(tenant));
             let view = |(subject, user): (&Arc<str>, &DisabledUser)| DisabledUserView {
                 subject: subject.clone(),
                 disabled_at: user.disabled_at,

@@ -36,10 +36,10 @@ pub(super) struct Present {
 }
 
 impl Present {
-    pub(super) fn of(replica: &ClusterState, tenant: TenantId, id: TaskId) -> Self {
-        let Some(task) = replica.task(tenant, id) else { return Self::default() };
-        let pending = replica.work_under_way(task).into_iter().map(|(at, _)| at);
-        let lent = replica.loan_of(task).and_then(|(_, loan)| loan.pending.iter().map(|it| it.at).min());
+    pub(super) fn of(state: &ClusterState, tenant: TenantId, id: TaskId) -> Self {
+        let Some(task) = state.task(tenant, id) else { return Self::default() };
+        let pending = state.work_under_way(task).into_iter().map(|(at, _)| at);
+        let lent = state.loan_of(task).and_then(|(_, loan)| loan.pending.iter().map(|it| it.at).min());
         Self {
             head: Some(task.stream),
             is_paused: task.paused.is_some(),

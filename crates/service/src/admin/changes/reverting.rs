@@ -192,7 +192,7 @@ impl<'a> ChangeService<'a> {
         tenant: TenantId,
         reversals: &[&Reversal],
     ) -> Result<TaskChangeRequests, ServiceError> {
-        let seen = self.deps.machine.read(ClusterState::revisions);
+        let seen = self.deps.replica.read(ClusterState::revisions);
         let with_ids = reversals
             .iter()
             .filter_map(|it| if let Subject::Task(id) = it.part.subject { Some((id, it)) } else { None });
@@ -219,7 +219,7 @@ impl<'a> ChangeService<'a> {
             ));
         }
         self.task_service().check_date_changes(caller, &items)?;
-        let items = self.deps.machine.read(|replica| ordered(items, replica, caller));
+        let items = self.deps.replica.read(|state| ordered(items, state, caller));
         Ok(TaskChangeRequests {
             items: items.map_err(|cycle| ServiceError::Invalid { faults: vec![cycle] })?,
             seen,

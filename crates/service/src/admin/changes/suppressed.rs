@@ -87,7 +87,7 @@ struct Affected {
 }
 
 fn affected_tasks(
-    replica: &ClusterState,
+    state: &ClusterState,
     tenant: TenantId,
     change: &LoggedChange,
     subjects: &[Subject],
@@ -102,7 +102,7 @@ fn affected_tasks(
         }
     }
     if !calendars.is_empty() {
-        let users = replica
+        let users = state
             .tasks_of(tenant, None)
             .filter(|task| task.rules.calendars.iter().any(|name| calendars.contains(name)));
         tasks.extend(users.map(|task| task.id));
@@ -118,7 +118,7 @@ fn affected_tasks(
                 definition: before.definition.clone(),
             })
         }
-        _ => replica.task(tenant, id).map(|it| Affected {
+        _ => state.task(tenant, id).map(|it| Affected {
             id,
             created_at: it.created_at,
             definition: it.definition.clone(),
@@ -336,7 +336,7 @@ impl<'a> ChangeService<'a> {
         subjects: &[Subject],
         is_reverted: bool,
     ) -> Result<Findings, ServiceError> {
-        let mut tasks = self.deps.machine.read(|replica| affected_tasks(replica, tenant, change, subjects));
+        let mut tasks = self.deps.replica.read(|state| affected_tasks(state, tenant, change, subjects));
         if tasks.is_empty() {
             return Ok(Findings::default());
         }
@@ -345,10 +345,10 @@ impl<'a> ChangeService<'a> {
         let tenant_name = caller.tenant().to_owned();
         let shared = change.clone();
         let has_deletions = change.parts.iter().any(|part| part.action == "deleted");
-        let (others, [calendars, _]) = self.deps.machine.read(|replica| {
-            let others = replica.tasks_of(tenant, None).take_while(|_| has_deletions);
+        let (others, [calendars, _]) = self.deps.replica.read(|state| {
+            let others = state.tasks_of(tenant, None).take_while(|_| has_deletions);
             let others = others.map(|task| (task.id, (task.created_at, task.definition.clone())));
-            (others.collect(), calendars_around(replica, tenant, change))
+            (others.collect(), calendars_around(state, tenant, change))
         });
         let read_changes = move |service: &crate::Service| {
             let service = service.change_service();
@@ -366,16 +366,16 @@ impl<'a> ChangeService<'a> {
         let mut ids: BTreeSet<_> = tasks.iter().map(|task| task.id).collect_tree();
         ids.extend(sequel.stand_ins.values().flat_map(BTreeMap::keys));
         let now = self.now();
-        let mut search = self.deps.machine.read(|replica| {
-            let as_of = replica.head(tenant).sequence;
+        let mut search = self.deps.replica.read(|state| {
+            let as_of = state.head(tenant).sequence;
             Search {
                 caller: caller.clone(),
                 tenant,
                 change: change.clone(),
                 sequel,
-                calendars: calendars_around(replica, tenant, change),
-                present: ids.iter().map(|id| (*id, Present::of(replica, tenant, *id))).collect_tree(),
-                restored_at: replica.restored_at(tenant),
+                calendars: calendars_around(state, tenant, change),
+                present: ids.iter().map(|id| (*id, Present::of(state, tenant, *id))).collect_tree(),
+                restored_at: state.restored_at(tenant),
                 now,
                 is_reverted,
                 events_left: EVENTS_MAX,

@@ -160,7 +160,7 @@ impl<'a> ChangeService<'a> {
         };
         reversals.retain(|Reversal { part, .. }| {
             let stays =
-                part.before.is_none() && self.deps.machine.read(|replica| is_used(replica, &part.subject));
+                part.before.is_none() && self.deps.replica.read(|replica| is_used(replica, &part.subject));
             notes.extend(
                 stays.then(|| format!("{} is left as it is: another task uses it", self.label(caller, part))),
             );
@@ -243,7 +243,7 @@ impl<'a> ChangeService<'a> {
             },
             _ => caller.may(Permission::ManageNotifications),
         }?;
-        let current = self.deps.machine.read(|replica| replica.saved(tenant, subject));
+        let current = self.deps.replica.read(|state| state.saved(tenant, subject));
         let encrypted = match &part.before {
             Some(Saved::Notification { channels, .. }) => Some(channels),
             Some(Saved::Hook { credentials, .. }) => Some(&credentials.encrypted),
@@ -251,14 +251,11 @@ impl<'a> ChangeService<'a> {
         };
         let is_locked = encrypted.is_some_and(|it| self.decrypted(caller.tenant(), subject, it).is_none());
         // Before format 23, the event for a hook's new URL is the same as that for its creation.
-        let was_there = |replica: &ClusterState| {
-            replica
-                .hooks()
-                .get(tenant, &subject.key())
-                .is_some_and(|it| it.version > 1 && it.updated_at <= at)
+        let was_there = |state: &ClusterState| {
+            state.hooks().get(tenant, &subject.key()).is_some_and(|it| it.version > 1 && it.updated_at <= at)
         };
         let is_rotation =
-            matches!(subject, Subject::Hook(_)) && part.before.is_none() && self.deps.machine.read(was_there);
+            matches!(subject, Subject::Hook(_)) && part.before.is_none() && self.deps.replica.read(was_there);
         let obstacle = match subject {
             Subject::Secret(_) => Some("earlier values of secrets are not kept"),
             _ if !part.is_before_known || is_rotation => {

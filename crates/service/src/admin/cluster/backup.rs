@@ -54,7 +54,7 @@ impl<'a> ClusterService<'a> {
         self.await_readable(caller.consistency).await?;
         let events = events_of(self.deps.read_models.clone());
         let hold = self.deps.read_models.hold();
-        let contents = Contents::freeze(&self.deps.name, self.now(), &self.deps.machine, events, hold)
+        let contents = Contents::freeze(&self.deps.name, self.now(), &self.deps.replica, events, hold)
             .encrypted(&self.deps.vault, self.entropy())
             .with_uploads(uploads_for_backup((*self).clone()));
         let log_index = contents.manifest().log_index;

@@ -27,7 +27,7 @@ impl<'a> ClusterService<'a> {
     /// [`ServiceError`]: the settings may or may not have been recorded.
     #[boxed('a)]
     pub async fn record_node_settings(self, node: NodeId, settings: Settings) -> Result<(), ServiceError> {
-        if self.deps.machine.read(|state| state.settings_of(node) == Some(&settings)) {
+        if self.deps.replica.read(|state| state.settings_of(node) == Some(&settings)) {
             return Ok(());
         }
         let request = Request::TellSettings(NodeSettings { node, settings, since: Since });

@@ -143,11 +143,11 @@ impl<'a> ClusterService<'a> {
     }
 
     fn stale_values(self, key: KeyId) -> Vec<StaleValue> {
-        self.deps.machine.read(|replica| {
-            let stale = replica.encrypted_values().filter(|(.., value)| KeyId::of(value) != Some(key));
+        self.deps.replica.read(|state| {
+            let stale = state.encrypted_values().filter(|(.., value)| KeyId::of(value) != Some(key));
             stale
                 .filter_map(|(tenant, kind, name, value)| {
-                    let tenant_name = replica.tenants().get(tenant.0 as usize)?.name.clone();
+                    let tenant_name = state.tenants().get(tenant.0 as usize)?.name.clone();
                     Some(StaleValue { tenant, tenant_name, kind, name: name.clone(), value: value.clone() })
                 })
                 .collect()
@@ -214,9 +214,9 @@ impl<'a> ClusterService<'a> {
     ) -> Result<(), ServiceError> {
         let request = SecurityRequest::Reencrypt { items: items.clone(), since: Since };
         self.execute(author, Intent::Shared(Request::Security(request))).await?;
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             for item in &items {
-                if replica.encrypted_value(item.tenant, item.kind, &item.name) == Some(&item.value) {
+                if state.encrypted_value(item.tenant, item.kind, &item.name) == Some(&item.value) {
                     counts.add(item.kind);
                 }
             }

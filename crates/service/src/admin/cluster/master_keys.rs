@@ -125,9 +125,9 @@ impl MasterKeyStatus {
 impl<'a> ClusterService<'a> {
     /// Counts the values in this node's state by their master key.
     pub fn master_key_usage(self) -> BTreeMap<Option<KeyId>, ValueCounts> {
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             let mut usage = BTreeMap::<_, ValueCounts>::new();
-            for (_, kind, _, value) in replica.encrypted_values() {
+            for (_, kind, _, value) in state.encrypted_values() {
                 usage.entry(KeyId::of(value)).or_default().add(kind);
             }
             usage

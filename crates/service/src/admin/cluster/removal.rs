@@ -60,16 +60,16 @@ impl<'a> ClusterService<'a> {
     /// About how many executions a handover checks. It includes those that retention has removed.
     #[must_use]
     pub fn executions_estimate(self) -> u64 {
-        let tenants = self.deps.machine.read(|replica| replica.tenants().len());
+        let tenants = self.deps.replica.read(|state| state.tenants().len());
         (0..).take(tenants).map(|tenant| self.deps.read_models.statistics(TenantId(tenant)).fires()).sum()
     }
 
     /// Drains a node, waits briefly for its attempts, hands over its newest files, and removes it. A removal that is refused undoes the
     /// drain.
     pub(crate) async fn drain_and_remove(self, caller: &Caller, node: NodeId) -> Result<(), ServiceError> {
-        let machine = &self.deps.machine;
-        let takes_work = machine.read(|replica| {
-            replica.workers().keys().any(|(worker, _)| *worker == node) && !replica.drained().contains(&node)
+        let replica = &self.deps.replica;
+        let takes_work = replica.read(|state| {
+            state.workers().keys().any(|(worker, _)| *worker == node) && !state.drained().contains(&node)
         });
         // The only member cannot be removed, and must not pause for the attempt.
         let mut drains = takes_work && self.deps.cluster.apis().len() > 1;
@@ -80,11 +80,11 @@ impl<'a> ClusterService<'a> {
             drains = matches!(error, ServiceError::Unknown | ServiceError::Behind);
         }
         if drains {
-            let is_idle = |replica: &ClusterState| {
-                replica.workers().iter().all(|((other, _), worker)| *other != node || worker.held.is_empty())
+            let is_idle = |state: &ClusterState| {
+                state.workers().iter().all(|((other, _), worker)| *other != node || worker.held.is_empty())
             };
-            let mut applied = machine.watch_applied();
-            let idle = async { while !machine.read(is_idle) && applied.changed().await.is_ok() {} };
+            let mut applied = replica.watch_applied();
+            let idle = async { while !replica.read(is_idle) && applied.changed().await.is_ok() {} };
             let _ = tokio::time::timeout(FINISH_TIMEOUT, idle).await;
         }
         let handover =

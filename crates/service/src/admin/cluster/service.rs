@@ -44,7 +44,7 @@ impl<'a> ClusterService<'a> {
     }
 
     pub(crate) async fn group_status(self) -> ClusterStatus {
-        let corrections = self.deps.machine.read(|replica| replica.corrections());
+        let corrections = self.deps.replica.read(|state| state.corrections());
         let is_recent = corrections.count > 0 && self.now().since(corrections.to) < CORRECTION_REPORTED_FOR;
         let clock_corrected = is_recent.then_some((corrections.from, corrections.to));
         ClusterStatus {

@@ -347,7 +347,7 @@ impl<'a> ShardService<'a> {
             Operation::Start(to) => self.start_move(caller, tenant, &to).await,
             Operation::Force => self.force_move(caller, tenant).await,
             Operation::FindNodeBound => {
-                let view = self.deps.machine.read(|replica| MoveView::of(replica, tenant));
+                let view = self.deps.replica.read(|state| MoveView::of(state, tenant));
                 return Ok(MoveView { problem: self.node_bound_warning(caller, tenant).await, ..view });
             }
             Operation::Abort => self.abort_move(caller, tenant).await,
@@ -357,17 +357,17 @@ impl<'a> ShardService<'a> {
             }
             Operation::DeleteCopies => self.delete_copies(caller, tenant).await,
         }?;
-        Ok(self.deps.machine.read(|replica| MoveView::of(replica, tenant)))
+        Ok(self.deps.replica.read(|state| MoveView::of(state, tenant)))
     }
 
     async fn delete_copies(self, caller: &Caller, tenant: &str) -> Result<(), ServiceError> {
         self.barrier().await?;
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             // The sender may have been restored from a backup, and have deleted only its stale duplicate.
-            if replica.tenant_number(tenant).is_some_and(|number| !replica.is_gone(number)) {
+            if state.tenant_number(tenant).is_some_and(|number| !state.is_gone(number)) {
                 return Err(Rejection::from(ShardRejection::NameTaken).into());
             }
-            if replica.copies_of(tenant).all(|copy| replica.is_gone(copy)) {
+            if state.copies_of(tenant).all(|copy| state.is_gone(copy)) {
                 Err(ServiceError::NoSuchTenant)
             } else {
                 Ok(())

@@ -31,15 +31,15 @@ impl ShardService<'_> {
     }
 
     pub(crate) fn cold_start_warnings(self) -> Vec<String> {
-        let machine = &self.deps.machine;
-        let effect = match machine.is_held() {
+        let replica = &self.deps.replica;
+        let effect = match replica.is_held() {
             true => "nothing runs until it does (shards.wait_at_start)",
             false => "a tenant that has moved there may run twice",
         };
         let warning = |shard: &Arc<str>| {
             format!("shard {shard} has not responded since this cluster started; {effect}")
         };
-        machine.read(|replica| replica.unconfirmed_shards().iter().map(warning).collect())
+        replica.read(|state| state.unconfirmed_shards().iter().map(warning).collect())
     }
 
     fn silent_shards(self) -> BTreeSet<Arc<str>> {
@@ -55,15 +55,15 @@ impl ShardService<'_> {
 }
 
 async fn run(service: Service, waits: bool) {
-    let (shards, machine) = (service.shard_service(), &service.deps.machine);
-    while machine.is_held() && service.barrier().await.is_err() {
+    let (shards, replica) = (service.shard_service(), &service.deps.replica);
+    while replica.is_held() && service.barrier().await.is_err() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let deadline = service.clock().monotonic() + RESPONSE_TIMEOUT;
-    while machine.is_held() && !shards.silent_shards().is_empty() && service.clock().monotonic() < deadline {
+    while replica.is_held() && !shards.silent_shards().is_empty() && service.clock().monotonic() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let mut unreported = if machine.is_held() { shards.silent_shards() } else { BTreeSet::new() };
+    let mut unreported = if replica.is_held() { shards.silent_shards() } else { BTreeSet::new() };
     let (check, effect) = match waits {
         true => (ShardCheck::Waiting, "nothing runs until it does (shards.wait_at_start)"),
         false => {
@@ -76,7 +76,7 @@ async fn run(service: Service, waits: bool) {
     loop {
         let silent = shards.silent_shards();
         if !waits || silent.is_empty() {
-            machine.release();
+            replica.release();
         }
         unreported.retain(|shard| silent.contains(shard));
         for shard in unreported.clone() {
@@ -85,7 +85,7 @@ async fn run(service: Service, waits: bool) {
             }
         }
         // Another node may have opened the incident, also before this one started.
-        for shard in &machine.read(|replica| replica.unconfirmed_shards().clone()) - &silent {
+        for shard in &replica.read(|state| state.unconfirmed_shards().clone()) - &silent {
             shards.record_check(shard, ShardCheck::Confirmed).await;
         }
         tokio::time::sleep(RECORD_INTERVAL).await;

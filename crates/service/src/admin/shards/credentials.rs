@@ -70,11 +70,11 @@ pub(super) enum Standing {
 }
 
 impl Bearer {
-    fn standing_in(&self, replica: &ClusterState, tenant: &str, now: Timestamp) -> Standing {
-        if let Location::At(shard) = replica.location(tenant) {
+    fn standing_in(&self, cluster_state: &ClusterState, tenant: &str, now: Timestamp) -> Standing {
+        if let Location::At(shard) = cluster_state.location(tenant) {
             return Standing::At(shard);
         }
-        let state = replica.for_attempts_of(tenant);
+        let state = cluster_state.for_attempts_of(tenant);
         let Some(number) = state.tenant_number(tenant) else { return Standing::Valid(None) };
         let security = state.security();
         let (subject, key) = match self {
@@ -106,7 +106,7 @@ impl<'a> ShardService<'a> {
     /// [`ServiceError::ShardUnavailable`] if a shard that may know it does not respond.
     #[boxed('a)]
     pub async fn owner_of(self, credential: &OpaqueCredential) -> Result<Option<Arc<str>>, ServiceError> {
-        if let Some(tenant) = self.deps.machine.read(|replica| credential.owner_in(replica)) {
+        if let Some(tenant) = self.deps.replica.read(|state| credential.owner_in(state)) {
             return Ok(Some(tenant));
         }
         let routing = &self.routing;
@@ -201,7 +201,7 @@ impl<'a> ShardService<'a> {
 
     /// As for its own clients, a shard needs no leader to accept a credential.
     pub(super) async fn standing(self, tenant: &str, bearer: &Bearer) -> Result<Standing, ServiceError> {
-        let read = || self.deps.machine.read(|replica| bearer.standing_in(replica, tenant, self.now()));
+        let read = || self.deps.replica.read(|state| bearer.standing_in(state, tenant, self.now()));
         match read() {
             Standing::At(_) => self.barrier().await.map(|_| read()),
             standing => Ok(standing),
@@ -239,9 +239,10 @@ impl<'a> ShardService<'a> {
         credential: &OpaqueCredential,
     ) -> Result<Option<Arc<str>>, ServiceError> {
         self.barrier().await?;
-        let owner = self.deps.machine.read(|replica| {
-            let mut frozen = replica.residencies().keys().filter_map(|tenant| replica.frozen(tenant));
-            credential.owner_in(replica).or_else(|| frozen.find_map(|state| credential.owner_in(state)))
+        let owner = self.deps.replica.read(|cluster_state| {
+            let mut frozen =
+                cluster_state.residencies().keys().filter_map(|tenant| cluster_state.frozen(tenant));
+            credential.owner_in(cluster_state).or_else(|| frozen.find_map(|state| credential.owner_in(state)))
         });
         // A callback may be repeated, or arrive late, after its execution has ended.
         if let (None, OpaqueCredential::Callback(execution, token)) = (&owner, credential)
@@ -250,8 +251,8 @@ impl<'a> ShardService<'a> {
             self.await_history(Consistency::Linearizable).await?;
             let names: Vec<Arc<str>> = self
                 .deps
-                .machine
-                .read(|replica| replica.tenants().iter().map(|it| it.name.clone()).collect());
+                .replica
+                .read(|cluster_state| cluster_state.tenants().iter().map(|it| it.name.clone()).collect());
             for (number, name) in (0..).map(TenantId).zip(names) {
                 if self.deps.read_models.execution(number, *execution)?.is_some() {
                     return Ok(Some(original_of(&name).unwrap_or(&name).into()));
@@ -290,9 +291,9 @@ impl<'a> ShardService<'a> {
     async fn possible_issuers(self, execution: ExecutionId, token: LeaseToken) -> Option<Vec<Arc<str>>> {
         self.shard_settings()?;
         let tenant = self.owner_of(&OpaqueCredential::Callback(execution, token)).await.ok()??;
-        self.deps.machine.read(|replica| {
-            let is_foreign = replica.is_foreign_token(replica.tenant_number(&tenant)?, token.fencing);
-            is_foreign.then(|| match replica.place(&tenant) {
+        self.deps.replica.read(|state| {
+            let is_foreign = state.is_foreign_token(state.tenant_number(&tenant)?, token.fencing);
+            is_foreign.then(|| match state.place(&tenant) {
                 Place::Arrived(source) => vec![source.clone()],
                 _ => self.peers(),
             })

@@ -28,7 +28,7 @@ impl<'a> ShardService<'a> {
     #[boxed('a)]
     pub async fn locate(self, tenant: &str) -> Result<Location, ServiceError> {
         Ok(match self.resolve_tenant(tenant, IfNew::Ignore).await? {
-            Location::Here => self.deps.machine.read(|replica| replica.location(tenant)),
+            Location::Here => self.deps.replica.read(|state| state.location(tenant)),
             other => other,
         })
     }
@@ -51,7 +51,7 @@ impl<'a> ShardService<'a> {
     pub(super) async fn resolve_tenant(self, tenant: &str, if_new: IfNew) -> Result<Location, ServiceError> {
         self.barrier().await?;
         let Some(directory) = self.directory().filter(|_| self.presence(tenant).location().is_none()) else {
-            return Ok(self.deps.machine.read(|replica| replica.location(tenant)));
+            return Ok(self.deps.replica.read(|state| state.location(tenant)));
         };
         let assigned = if directory == self.deps.name {
             self.assigned_shard(tenant, if_new).await?

@@ -44,8 +44,8 @@ fn elsewhere(tenant: &str, shard: &str) -> ServiceError {
 }
 
 /// The number of a tenant that is active in this state.
-pub(super) fn active_number(replica: &ClusterState, tenant: &str) -> Result<TenantId, ServiceError> {
-    match replica.location(tenant) {
+pub(super) fn active_number(state: &ClusterState, tenant: &str) -> Result<TenantId, ServiceError> {
+    match state.location(tenant) {
         Location::At(shard) => Err(elsewhere(tenant, &shard)),
         Location::InTransit => Err(ServiceError::Unprepared {
             reason: format!(
@@ -53,7 +53,7 @@ pub(super) fn active_number(replica: &ClusterState, tenant: &str) -> Result<Tena
             ),
         }),
         Location::Here | Location::Unknown => {
-            let number = replica.tenant_number(tenant).filter(|number| !replica.is_gone(*number));
+            let number = state.tenant_number(tenant).filter(|number| !state.is_gone(*number));
             number.filter(|_| !is_reserved_tenant(tenant)).ok_or(ServiceError::NoSuchTenant)
         }
     }
@@ -64,15 +64,15 @@ impl TenantExport {
     ///
     /// # Errors
     /// [`ServiceError`] unless the tenant is active there.
-    pub fn of(cluster: &str, replica: &ClusterState, tenant: &str) -> Result<Self, ServiceError> {
-        let number = active_number(replica, tenant)?;
-        let state = Box::new(replica.extract(number));
+    pub fn of(cluster: &str, cluster_state: &ClusterState, tenant: &str) -> Result<Self, ServiceError> {
+        let number = active_number(cluster_state, tenant)?;
+        let state = Box::new(cluster_state.extract(number));
         Ok(Self {
             tenant: tenant.into(),
             cluster: cluster.into(),
             number,
-            head: replica.head(number),
-            deleted_at: replica.deletions().get(&number).map_or(0, |deletion| deletion.sequence),
+            head: cluster_state.head(number),
+            deleted_at: cluster_state.deletions().get(&number).map_or(0, |deletion| deletion.sequence),
             state,
             key: None,
         })
@@ -178,9 +178,9 @@ impl ShardService<'_> {
         self.await_history(caller.consistency).await?;
         self.check_directory(tenant).await?;
         let hold = deps.read_models.hold();
-        let export = deps.machine.read(|replica| TenantExport::of(&deps.name, replica, tenant))?;
+        let export = deps.replica.read(|state| TenantExport::of(&deps.name, state, tenant))?;
         let export = export.encrypted(&deps.vault, self.entropy());
-        self.await_folded(deps.machine.applied()).await?;
+        self.await_folded(deps.replica.applied()).await?;
         // With the sequence in it, a later export is not counted as a repetition. The cluster's record outlives the
         // tenant.
         let what = format!("export of tenant {tenant} up to event {}", export.head.sequence);
@@ -200,7 +200,7 @@ impl ShardService<'_> {
 
     /// Names the shard of a tenant that only the directory knows.
     pub(super) async fn check_directory(self, tenant: &str) -> Result<(), ServiceError> {
-        if self.deps.machine.read(|replica| replica.location(tenant)) == Location::Unknown
+        if self.deps.replica.read(|state| state.location(tenant)) == Location::Unknown
             && let Location::At(shard) = self.locate(tenant).await?
         {
             return Err(elsewhere(tenant, &shard));

@@ -185,7 +185,7 @@ impl<'a> FileSender<'a> {
         let mut attempts = BTreeMap::new();
         for slice in wanted.chunks(ATTEMPTS_PER_READ) {
             for (execution, sequence) in slice {
-                let before = service.deps.machine.read(|replica| replica.token_at(self.number, *sequence));
+                let before = service.deps.replica.read(|state| state.token_at(self.number, *sequence));
                 if let Some(row) = service.deps.read_models.execution(self.number, *execution)?
                     && let Some(attempt) = row.attempts.iter().rfind(|attempt| attempt.token < before)
                     && let Some(node) = attempt.worker.storing_node().or(attempt.artifact_node())
@@ -220,16 +220,16 @@ impl<'a> FileSender<'a> {
     /// Whether a run is open, and the move is not forced.
     fn waits_for_files_of(&self, run: ExecutionId) -> bool {
         let tenant = self.mover.tenant;
-        self.mover.service.deps.machine.read(|replica| {
-            replica.residencies().get(tenant).is_some_and(|residency| !residency.is_forced)
-                && replica.frozen(tenant).map_or(replica, |frozen| frozen).execution(run).is_some()
+        self.mover.service.deps.replica.read(|state| {
+            state.residencies().get(tenant).is_some_and(|residency| !residency.is_forced)
+                && state.frozen(tenant).map_or(state, |frozen| frozen).execution(run).is_some()
         })
     }
 
     /// Records why the move waits, so that every node can show it.
     async fn set_stall(&self, reason: Option<Arc<str>>) -> Result<(), LinkError> {
-        let known = |replica: &ClusterState| replica.residencies().get(self.mover.tenant)?.stall.clone();
-        if self.mover.service.deps.machine.read(known) != reason {
+        let known = |state: &ClusterState| state.residencies().get(self.mover.tenant)?.stall.clone();
+        if self.mover.service.deps.replica.read(known) != reason {
             self.mover.commit(ShardStep::Stall(reason.clone(), Since)).await?;
         }
         reason.map_or(Ok(()), |reason| Err(LinkError::Unavailable(reason.to_string())))
@@ -421,8 +421,8 @@ impl<'a> FileSender<'a> {
         if pieces.is_empty() {
             return Ok(());
         }
-        let can_abort = service.deps.machine.read(|replica| match replica.place(tenant) {
-            Place::Copying(_) if replica.epoch(tenant) == epoch => Ok(true),
+        let can_abort = service.deps.replica.read(|state| match state.place(tenant) {
+            Place::Copying(_) if state.epoch(tenant) == epoch => Ok(true),
             Place::HandedOver(departure) if departure.is_confirmed => Ok(false),
             _ => Err(LinkError::Unavailable("the copy has ended".into())),
         })?;

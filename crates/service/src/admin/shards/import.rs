@@ -82,8 +82,8 @@ fn conflict(reason: impl Into<String>) -> ServiceError {
 }
 
 /// The status of an import that is in progress or complete.
-fn import_status(replica: &ClusterState, tenant: &str, epoch: u64) -> Result<ArrivalStatus, ServiceError> {
-    match (replica.arrival_status(tenant, epoch), replica.place(tenant)) {
+fn import_status(state: &ClusterState, tenant: &str, epoch: u64) -> Result<ArrivalStatus, ServiceError> {
+    match (state.arrival_status(tenant, epoch), state.place(tenant)) {
         (ArrivalStatus::Refused(reason), _) => Err(conflict(format!("the import was refused: {reason}"))),
         (ArrivalStatus::Unknown, _) => Err(conflict(format!("no import with epoch {epoch} was started"))),
         (ArrivalStatus::Superseded, _) => {
@@ -96,15 +96,15 @@ fn import_status(replica: &ClusterState, tenant: &str, epoch: u64) -> Result<Arr
 }
 
 /// The state machine ignores a step that is out of order, which must not look like success to the client.
-fn check_applied(replica: &ClusterState, request: &ShardRequest) -> Result<(), ServiceError> {
-    let is_applied = match (&request.step, import_status(replica, &request.tenant, request.epoch)?) {
+fn check_applied(state: &ClusterState, request: &ShardRequest) -> Result<(), ServiceError> {
+    let is_applied = match (&request.step, import_status(state, &request.tenant, request.epoch)?) {
         (ShardStep::Prepare { .. }, ArrivalStatus::Copying(_))
         | (ShardStep::TakeOver, ArrivalStatus::TakenOver(_)) => true,
         (ShardStep::Copy { records, .. }, ArrivalStatus::Copying(head)) => {
             records.last().is_some_and(|last| last.header.sequence <= head.sequence)
         }
         (ShardStep::Announce(manifest), _) => {
-            matches!(replica.place(&request.tenant), Place::Arriving(arrival) if arrival.manifest == Some(*manifest))
+            matches!(state.place(&request.tenant), Place::Arriving(arrival) if arrival.manifest == Some(*manifest))
         }
         (ShardStep::Stage { index, .. }, ArrivalStatus::Staging(parts)) => *index < parts,
         _ => false,
@@ -150,7 +150,7 @@ impl<'a> ShardService<'a> {
             ) => {
                 let epoch =
                     epoch.ok_or_else(|| invalid("/epoch", "`epoch` is required after the first step"))?;
-                self.deps.machine.read(|replica| import_status(replica, tenant, epoch))?;
+                self.deps.replica.read(|state| import_status(state, tenant, epoch))?;
                 epoch
             }
             _ => return Err(invalid("/step", "this step is not part of an export")),
@@ -158,7 +158,7 @@ impl<'a> ShardService<'a> {
         let is_complete = step == ShardStep::TakeOver;
         let request = ShardRequest { tenant: tenant.into(), epoch, step };
         self.commit_import_step(caller, &request).await?;
-        self.deps.machine.read(|replica| check_applied(replica, &request))?;
+        self.deps.replica.read(|state| check_applied(state, &request))?;
         if is_complete {
             self.cancel_unlisted(caller, tenant).await?;
         }
@@ -181,21 +181,20 @@ impl<'a> ShardService<'a> {
             return Ok(Vec::new());
         };
         let until = self.now();
-        let machine = &self.deps.machine;
-        let left_out = machine.read(|replica| replica.imported_work(tenant, until));
+        let replica = &self.deps.replica;
+        let left_out = replica.read(|state| state.imported_work(tenant, until));
 
         let position =
-            |replica: &ClusterState| replica.tenants().get(tenant.0 as usize).map(|it| it.head.sequence);
+            |state: &ClusterState| state.tenants().get(tenant.0 as usize).map(|it| it.head.sequence);
         loop {
-            let (step, before) =
-                machine.read(|replica| (replica.plan_forgoing(tenant, until), position(replica)));
+            let (step, before) = replica.read(|state| (state.plan_forgoing(tenant, until), position(state)));
             self.commit_import_step(caller, &ShardRequest { tenant: name.into(), epoch: 0, step }).await?;
 
             // A step of a workflow that ends may open others. A schedule that this node cannot read stays as it is.
-            let is_done = |replica: &ClusterState| {
-                position(replica) == before || replica.imported_work(tenant, until).is_empty()
+            let is_done = |state: &ClusterState| {
+                position(state) == before || state.imported_work(tenant, until).is_empty()
             };
-            if machine.read(is_done) || !self.is_paused(name) {
+            if replica.read(is_done) || !self.is_paused(name) {
                 break;
             }
         }
@@ -203,7 +202,7 @@ impl<'a> ShardService<'a> {
         let named = left_out
             .into_iter()
             .take(LEFT_OUT_TASKS_MAX)
-            .map(|(task, work)| (machine.read(|replica| caller.name_by_id(replica, tenant, task)), work));
+            .map(|(task, work)| (replica.read(|state| caller.name_by_id(state, tenant, task)), work));
         Ok(named.collect())
     }
 
@@ -222,13 +221,13 @@ impl<'a> ShardService<'a> {
         caller.may(Permission::ManageCluster)?;
         self.barrier().await?;
         self.check_directory(tenant).await?;
-        let is_paused = |replica: &ClusterState| {
-            active_number(replica, tenant).map(|number| replica.queue().is_suspended(number))
+        let is_paused = |state: &ClusterState| {
+            active_number(state, tenant).map(|number| state.queue().is_suspended(number))
         };
         let request =
             ShardRequest { tenant: tenant.into(), epoch: 0, step: ShardStep::Resume { with_tasks } };
         let mut was_paused = false;
-        while self.deps.machine.read(is_paused)? {
+        while self.deps.replica.read(is_paused)? {
             was_paused = true;
             self.commit_import_step(caller, &request).await?;
         }
@@ -239,15 +238,15 @@ impl<'a> ShardService<'a> {
     #[must_use]
     pub fn is_importing(self, tenant: &str) -> bool {
         self.deps
-            .machine
-            .read(|replica| matches!(replica.place(tenant), Place::Arriving(it) if it.from.is_none()))
+            .replica
+            .read(|state| matches!(state.place(tenant), Place::Arriving(it) if it.from.is_none()))
     }
 
     /// Whether the tenant is still paused after an import.
     #[must_use]
     pub fn is_paused(self, tenant: &str) -> bool {
         self.deps
-            .machine
+            .replica
             .read(|state| state.tenant_number(tenant).is_some_and(|it| state.queue().is_suspended(it)))
     }
 
@@ -257,12 +256,12 @@ impl<'a> ShardService<'a> {
             return Err(invalid("", format!("`{}` cannot be the name of a tenant", shown(tenant))));
         }
         let lost = self.lost_arrival(tenant).await;
-        let epoch = self.deps.machine.read(|replica| match (active_number(replica, tenant), replica.place(tenant)) {
+        let epoch = self.deps.replica.read(|state| match (active_number(state, tenant), state.place(tenant)) {
             (Ok(_), _) => Err(conflict(format!(
                 "this cluster already has a tenant `{tenant}`; to replace it, first run `escapement tenant delete {tenant}`"
             ))),
             (Err(error), Place::Elsewhere(_) | Place::HandedOver(_)) if lost.is_none() => Err(error),
-            _ => Ok(lost.unwrap_or_else(|| replica.epoch(tenant)) + 1),
+            _ => Ok(lost.unwrap_or_else(|| state.epoch(tenant)) + 1),
         })?;
         if lost.is_none() {
             self.claim_name(tenant).await?;
@@ -286,9 +285,9 @@ impl<'a> ShardService<'a> {
     }
 
     fn undecryptable_values(self, tenant: &str) -> Vec<UndecryptableValue> {
-        let values: Vec<_> = self.deps.machine.read(|replica| {
-            let number = replica.tenant_number(tenant);
-            let own = replica
+        let values: Vec<_> = self.deps.replica.read(|state| {
+            let number = state.tenant_number(tenant);
+            let own = state
                 .encrypted_values()
                 .filter(|(owner, .., value)| Some(*owner) == number && value.ciphertext().is_some());
             own.map(|(_, kind, name, value)| (kind, name.clone(), value.clone())).collect()

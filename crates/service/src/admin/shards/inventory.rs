@@ -140,7 +140,7 @@ impl<'a> ShardService<'a> {
             }
             tenant
         };
-        self.deps.machine.read(known_tenants).into_iter().map(with_history).collect()
+        self.deps.replica.read(known_tenants).into_iter().map(with_history).collect()
     }
 
     fn fires_per_hour(self, tenant: TenantId) -> Option<u64> {
@@ -155,22 +155,25 @@ impl<'a> ShardService<'a> {
 }
 
 /// Every tenant that a cluster knows of, with the number of its current hash chain there.
-fn known_tenants(replica: &ClusterState) -> Vec<(LocalTenant, Option<TenantId>)> {
+fn known_tenants(cluster_state: &ClusterState) -> Vec<(LocalTenant, Option<TenantId>)> {
     let mut has_copy: BTreeMap<&str, bool> =
-        replica.residencies().keys().map(|name| (&**name, false)).collect_tree();
-    for (number, chain) in (0..).map(TenantId).zip(replica.tenants()) {
+        cluster_state.residencies().keys().map(|name| (&**name, false)).collect_tree();
+    for (number, chain) in (0..).map(TenantId).zip(cluster_state.tenants()) {
         let original = original_of(&chain.name);
-        let is_empty = replica.is_gone(number) || chain.head == replica.chain_begin(number);
+        let is_empty = cluster_state.is_gone(number) || chain.head == cluster_state.chain_begin(number);
         *has_copy.entry(original.unwrap_or(&chain.name)).or_default() |=
-            original.is_some() && !is_empty && !replica.is_moving(number);
+            original.is_some() && !is_empty && !cluster_state.is_moving(number);
     }
-    has_copy.retain(|name, _| *name != CLUSTER_TENANT && replica.location(name) != Location::Unknown);
+    has_copy.retain(|name, _| *name != CLUSTER_TENANT && cluster_state.location(name) != Location::Unknown);
     let describe = |(name, has_copy): (&str, bool)| {
-        let (state, chain) = match replica.place(name) {
+        let (state, chain) = match cluster_state.place(name) {
             Place::HandedOver(departure) if !departure.is_confirmed => {
-                (replica.for_attempts_of(name), Some(departure.number))
+                (cluster_state.for_attempts_of(name), Some(departure.number))
             }
-            _ => (replica, replica.tenant_number(name).filter(|number| !replica.is_gone(*number))),
+            _ => (
+                cluster_state,
+                cluster_state.tenant_number(name).filter(|number| !cluster_state.is_gone(*number)),
+            ),
         };
         let number = chain.and(state.tenant_number(name));
         let load = number.map(|number| LoadView {
@@ -181,7 +184,13 @@ fn known_tenants(replica: &ClusterState) -> Vec<(LocalTenant, Option<TenantId>)>
         });
         let is_paused = number.is_some_and(|number| state.queue().is_suspended(number));
         (
-            LocalTenant { name: name.into(), view: MoveView::of(replica, name), is_paused, load, has_copy },
+            LocalTenant {
+                name: name.into(),
+                view: MoveView::of(cluster_state, name),
+                is_paused,
+                load,
+                has_copy,
+            },
             chain,
         )
     };

@@ -62,18 +62,18 @@ impl<'a> ShardService<'a> {
 
     async fn serve_status(self, tenant: &str, epoch: u64) -> Result<ArrivalStatus, LinkError> {
         self.barrier().await?;
-        Ok(self.deps.machine.read(|replica| replica.arrival_status(tenant, epoch)))
+        Ok(self.deps.replica.read(|state| state.arrival_status(tenant, epoch)))
     }
 
     async fn serve_step(self, sender: &str, request: ShardRequest) -> Result<ArrivalStatus, LinkError> {
         let (tenant, epoch) = (request.tenant.clone(), request.epoch);
-        let is_own = self.deps.machine.read(|replica| match (&request.step, replica.place(&tenant)) {
+        let is_own = self.deps.replica.read(|state| match (&request.step, state.place(&tenant)) {
             (ShardStep::Prepare { from, .. } | ShardStep::Refuse { from, .. }, _)
                 if from.as_deref() != Some(sender) =>
             {
                 false
             }
-            (_, Place::Arriving(arrival)) if replica.epoch(&tenant) == epoch => {
+            (_, Place::Arriving(arrival)) if state.epoch(&tenant) == epoch => {
                 arrival.from.as_deref() == Some(sender)
             }
             _ => true,
@@ -84,7 +84,7 @@ impl<'a> ShardService<'a> {
             )));
         }
         match self.commit(&shard_caller(sender), request).await {
-            Ok(()) => Ok(self.deps.machine.read(|replica| replica.arrival_status(&tenant, epoch))),
+            Ok(()) => Ok(self.deps.replica.read(|state| state.arrival_status(&tenant, epoch))),
             Err(ServiceError::Rejected(Rejection::Shard(ShardRejection::WrongEpoch(_), _))) => {
                 self.serve_status(&tenant, epoch).await
             }

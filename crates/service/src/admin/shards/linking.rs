@@ -62,11 +62,11 @@ pub(super) struct Verdict {
     tenants: Tenants,
 }
 
-fn tenants_of(replica: &ClusterState) -> Tenants {
-    let names = replica.tenants().iter().map(|tenant| original_of(&tenant.name).unwrap_or(&tenant.name));
+fn tenants_of(state: &ClusterState) -> Tenants {
+    let names = state.tenants().iter().map(|tenant| original_of(&tenant.name).unwrap_or(&tenant.name));
     names
         .filter(|name| *name != CLUSTER_TENANT)
-        .map(|name| (name.into(), Presence::of(replica, name)))
+        .map(|name| (name.into(), Presence::of(state, name)))
         .collect_tree()
 }
 
@@ -216,11 +216,11 @@ impl<'a> ShardService<'a> {
                 .chain(held.first().copied())
                 .collect(),
             master_keys: held.into_iter().collect(),
-            tenants: self.deps.machine.read(tenants_of),
-            moves: self.deps.machine.read(|replica| {
-                let names = replica.residencies().keys();
+            tenants: self.deps.replica.read(tenants_of),
+            moves: self.deps.replica.read(|state| {
+                let names = state.residencies().keys();
                 names
-                    .filter_map(|name| Some((name.clone(), replica.former_shards(name)?.clone())))
+                    .filter_map(|name| Some((name.clone(), state.former_shards(name)?.clone())))
                     .collect_tree()
             }),
         })
@@ -231,7 +231,7 @@ impl<'a> ShardService<'a> {
         for tenant in peer.moves.keys().filter(|tenant| peer.is_active(tenant)) {
             self.shards.homes.insert(tenant.clone(), shard.into());
         }
-        for request in self.deps.machine.read(|replica| peer.relocations(shard, &self.deps.name, replica)) {
+        for request in self.deps.replica.read(|state| peer.relocations(shard, &self.deps.name, state)) {
             if matches!(self.presence(&request.tenant), Presence::Active(_)) {
                 tracing::warn!(tenant = %request.tenant, shard, "stopping an outdated copy of a tenant that has moved");
             }
@@ -246,7 +246,7 @@ impl<'a> ShardService<'a> {
         self.barrier().await?;
         self.learn_moves(shard, &peer).await?;
         let clashes =
-            self.deps.machine.read(|replica| clashes(&own.tenants, &peer.tenants, &tenants_of(replica)));
+            self.deps.replica.read(|state| clashes(&own.tenants, &peer.tenants, &tenants_of(state)));
         let refusal = own.difference(&peer).or(clashes);
         Ok(Verdict {
             refusal,

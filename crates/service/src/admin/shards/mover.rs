@@ -50,8 +50,8 @@ pub(super) async fn run(service: Service) {
         let mut running: BTreeMap<Arc<str>, AbortOnDropHandle<()>> = BTreeMap::new();
         while leadership.borrow().leading {
             running.retain(|_, task| !task.is_finished());
-            service.deps.machine.read(|replica| {
-                for (tenant, _) in replica.residencies().iter().filter(|(_, it)| target_of(it).is_some()) {
+            service.deps.replica.read(|state| {
+                for (tenant, _) in state.residencies().iter().filter(|(_, it)| target_of(it).is_some()) {
                     running.entry(tenant.clone()).or_insert_with(|| {
                         AbortOnDropHandle::new(concurrency::spawn_local(drive(
                             service.clone(),
@@ -103,9 +103,8 @@ struct LateFiles {
 async fn drive(service: Service, tenant: Arc<str>) {
     let mut backoff = Backoff::default();
     let mut files = FileProgress::default();
-    let epoch = service.deps.machine.read(|replica| replica.epoch(&tenant));
-    while let Some(residency) =
-        service.deps.machine.read(|replica| replica.residencies().get(&tenant).cloned())
+    let epoch = service.deps.replica.read(|state| state.epoch(&tenant));
+    while let Some(residency) = service.deps.replica.read(|state| state.residencies().get(&tenant).cloned())
         && residency.epoch == epoch
         && let Some(to) = target_of(&residency)
     {
@@ -161,7 +160,7 @@ impl Mover<'_> {
                 ));
             }
         };
-        let head = || self.read(|replica| replica.head(number).sequence);
+        let head = || self.read(|state| state.head(number).sequence);
         let lag_before = head().saturating_sub(copied.sequence);
         let records = self.records(number, copied.sequence, head()).await?;
         let is_first = copied == self.service.deps.read_models.begin(number);
@@ -178,7 +177,7 @@ impl Mover<'_> {
         if lag > HANDOVER_LAG_MAX || lag > HANDOVER_LAG_GOAL && is_gaining {
             return Ok(());
         }
-        if self.read(|replica| replica.pinned_execution(number)).is_some() {
+        if self.read(|state| state.pinned_execution(number)).is_some() {
             sleep(ATTEMPT_POLL_INTERVAL).await;
             return Ok(());
         }
@@ -203,8 +202,11 @@ impl Mover<'_> {
     }
 
     async fn send_state(self, head: ChainHead) -> Result<(), LinkError> {
-        let frozen = self.read(|replica| {
-            replica.frozen(self.tenant).filter(|_| replica.epoch(self.tenant) == self.epoch).cloned()
+        let frozen = self.read(|cluster_state| {
+            cluster_state
+                .frozen(self.tenant)
+                .filter(|_| cluster_state.epoch(self.tenant) == self.epoch)
+                .cloned()
         });
         let Some(state) = frozen else { return Ok(()) };
         let (manifest, parts) = state.to_parts(head);
@@ -235,7 +237,7 @@ impl Mover<'_> {
     async fn repeat(self, mut step: impl AsyncFnMut(Departure) -> Result<bool, LinkError>) {
         let mut backoff = Backoff::default();
         while let (Place::HandedOver(departure), epoch) =
-            self.read(|replica| (replica.place(self.tenant).clone(), replica.epoch(self.tenant)))
+            self.read(|state| (state.place(self.tenant).clone(), state.epoch(self.tenant)))
             && epoch == self.epoch
         {
             match step(departure).await {
@@ -262,7 +264,7 @@ impl Mover<'_> {
             sent.through += records.len() as u64;
             return Ok(false);
         }
-        let Some(frozen) = self.read(|replica| replica.frozen(self.tenant).cloned()) else { return Ok(true) };
+        let Some(frozen) = self.read(|state| state.frozen(self.tenant).cloned()) else { return Ok(true) };
         let granted = frozen.executions().values().filter(|open| open.grant().is_some()).map(|open| open.id);
         // Agents and workers now upload to the target, so their part here is final.
         let (ready, waiting): (Vec<_>, Vec<_>) = granted
@@ -310,7 +312,7 @@ impl Mover<'_> {
     }
 
     async fn prepare(self, number: TenantId) -> Result<(), LinkError> {
-        self.service.await_folded(self.service.deps.machine.applied()).await?;
+        self.service.await_folded(self.service.deps.replica.applied()).await?;
         let from = Some(self.service.deps.name.clone());
         // Waits for a removal of files that began before the move. No later one touches this tenant.
         drop(self.service.deps.read_models.hold());
@@ -343,7 +345,7 @@ impl Mover<'_> {
             ));
         }
         // If the tenant was deleted and created again, this node may still be erasing. The target never would.
-        let deleted_at = self.read(|replica| replica.deletions().get(&number).map_or(0, |it| it.sequence));
+        let deleted_at = self.read(|state| state.deletions().get(&number).map_or(0, |it| it.sequence));
         for old in records.iter_mut().take_while(|record| record.header.sequence < deleted_at) {
             old.body = record::erase(old.event.name(), &old.body).into();
             old.event =
@@ -378,6 +380,6 @@ impl Mover<'_> {
     }
 
     fn read<T>(self, reader: impl FnOnce(&ClusterState) -> T) -> T {
-        self.service.deps.machine.read(reader)
+        self.service.deps.replica.read(reader)
     }
 }

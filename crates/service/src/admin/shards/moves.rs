@@ -66,18 +66,17 @@ pub struct MoveView {
 
 impl MoveView {
     /// The view that follows from one cluster's state alone.
-    pub(super) fn of(replica: &ClusterState, tenant: &str) -> Self {
-        let residency = replica.residencies().get(tenant).cloned().unwrap_or_default();
-        let number = replica.tenant_number(tenant);
+    pub(super) fn of(state: &ClusterState, tenant: &str) -> Self {
+        let residency = state.residencies().get(tenant).cloned().unwrap_or_default();
+        let number = state.tenant_number(tenant);
         let mut view = Self {
             epoch: residency.epoch,
             phase: MovePhase::Here,
             peer: None,
             copied: 0,
-            events: number.map_or(0, |number| replica.head(number).sequence),
+            events: number.map_or(0, |number| state.head(number).sequence),
             attempts: 0,
-            is_deleted: residency.place == Place::Here
-                && number.is_some_and(|number| replica.is_gone(number)),
+            is_deleted: residency.place == Place::Here && number.is_some_and(|number| state.is_gone(number)),
             problem: residency.failure.map(|failure| failure.reason.to_string()),
         };
         if matches!(residency.place, Place::Copying(_) | Place::HandedOver(_)) {
@@ -87,11 +86,11 @@ impl MoveView {
         (view.phase, view.peer) = match residency.place {
             Place::Here if view.problem.is_some() => (MovePhase::Aborted, None),
             Place::Here => {
-                view.copied = number.map_or(0, |number| replica.copied_through(number));
+                view.copied = number.map_or(0, |number| state.copied_through(number));
                 (MovePhase::Here, None)
             }
             Place::Copying(to) => {
-                let pinned = number.and_then(|number| replica.pinned_execution(number));
+                let pinned = number.and_then(|number| state.pinned_execution(number));
                 view.problem = view
                     .problem
                     .take()
@@ -109,12 +108,12 @@ impl MoveView {
             }
             Place::Elsewhere(shard) => (MovePhase::Moved, Some(shard)),
             Place::Arriving(arrival) => {
-                view.copied = replica.copied_through(arrival.number);
+                view.copied = state.copied_through(arrival.number);
                 (MovePhase::Arriving, arrival.from)
             }
             Place::Arrived(from) => {
-                view.copied = number.map_or(0, |number| replica.copied_through(number));
-                if let ArrivalStatus::TakenOver(awaited) = replica.arrival_status(tenant, view.epoch) {
+                view.copied = number.map_or(0, |number| state.copied_through(number));
+                if let ArrivalStatus::TakenOver(awaited) = state.arrival_status(tenant, view.epoch) {
                     view.attempts = awaited.len();
                 }
                 (MovePhase::Arrived, Some(from))
@@ -173,7 +172,7 @@ impl<'a> ShardService<'a> {
             _ => ShardStep::Abort(reason),
         };
         self.commit(caller, ShardRequest { tenant: tenant.into(), epoch, step }).await?;
-        match self.deps.machine.read(|replica| replica.arrival_status(tenant, epoch)) {
+        match self.deps.replica.read(|state| state.arrival_status(tenant, epoch)) {
             ArrivalStatus::TakenOver(_) if is_target => too_late(),
             _ => Ok(()),
         }
@@ -200,7 +199,7 @@ impl<'a> ShardService<'a> {
     #[boxed('a)]
     pub(crate) async fn move_status(self, caller: &Caller, tenant: &str) -> Result<MoveView, ServiceError> {
         self.current_move(caller, tenant).await?;
-        let mut view = self.deps.machine.read(|replica| MoveView::of(replica, tenant));
+        let mut view = self.deps.replica.read(|state| MoveView::of(state, tenant));
         if let (MovePhase::Copying | MovePhase::HandedOver | MovePhase::Draining, Some(to)) =
             (view.phase, &view.peer)
         {
@@ -226,10 +225,10 @@ impl<'a> ShardService<'a> {
     async fn current_move(self, caller: &Caller, tenant: &str) -> Result<(u64, Place), ServiceError> {
         caller.may(Permission::ManageCluster)?;
         self.barrier().await?;
-        self.deps.machine.read(|replica| match replica.location(tenant) {
+        self.deps.replica.read(|state| match state.location(tenant) {
             Location::Unknown => Err(ServiceError::NoSuchTenant),
             _ if tenant == CLUSTER_TENANT => Err(ServiceError::NoSuchTenant),
-            _ => Ok((replica.epoch(tenant), replica.place(tenant).clone())),
+            _ => Ok((state.epoch(tenant), state.place(tenant).clone())),
         })
     }
 }

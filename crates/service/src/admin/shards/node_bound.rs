@@ -13,12 +13,12 @@ const NAMED_MAX: usize = 10;
 impl ShardService<'_> {
     /// The warning for a move of the tenant, if it has such tasks.
     pub(super) async fn node_bound_warning(self, caller: &Caller, tenant: &str) -> Option<String> {
-        let (definitions, nodes) = self.deps.machine.read(|replica| {
-            let tasks = replica.tasks_of(replica.tenant_number(tenant)?, None);
+        let (definitions, nodes) = self.deps.replica.read(|state| {
+            let tasks = state.tasks_of(state.tenant_number(tenant)?, None);
             let on_hosts =
                 tasks.filter(|task| task.rules.is_workflow() || task.rules.requirement.host().is_some());
             let nodes =
-                replica.agents().of(TenantId::CLUSTER).map(|(name, it)| (name.clone(), it.labels.clone()));
+                state.agents().of(TenantId::CLUSTER).map(|(name, it)| (name.clone(), it.labels.clone()));
             Some((
                 on_hosts.map(|task| task.definition.clone()).collect::<Vec<Sealed>>(),
                 Vec::from_iter(nodes),

@@ -43,7 +43,7 @@ impl ShardService<'_> {
             }
             tokio::task::consume_budget().await;
         }
-        for (hold, placed) in self.deps.machine.read(|replica| replica.legal_holds().clone()).of(tenant) {
+        for (hold, placed) in self.deps.replica.read(|state| state.legal_holds().clone()).of(tenant) {
             if let Some(id) = self.execution_before(tenant, placed.hold.task, &first)? {
                 return Ok(Some(format!(
                     "the legal hold `{hold}` covers execution {id}, whose events were pruned and cannot be moved"
@@ -59,7 +59,7 @@ impl ShardService<'_> {
     /// Cancels the open executions of an imported tenant that have no history. They would block their tasks unseen.
     pub(super) async fn cancel_unlisted(self, caller: &Caller, name: &str) -> Result<(), ServiceError> {
         let is_pruned =
-            |tenant: &TenantId| self.deps.machine.read(|state| state.chain_begin(*tenant).sequence > 0);
+            |tenant: &TenantId| self.deps.replica.read(|state| state.chain_begin(*tenant).sequence > 0);
         let Some(tenant) = self.tenant_number(name).filter(is_pruned) else { return Ok(()) };
         let mut author = Caller { idempotency: None, ..caller.clone() };
         author.principal.tenant = name.into();
@@ -75,7 +75,7 @@ impl ShardService<'_> {
                     )
                     .await
                 {
-                    Err(error) if self.deps.machine.read(|state| state.execution(execution).is_some()) => {
+                    Err(error) if self.deps.replica.read(|state| state.execution(execution).is_some()) => {
                         return Err(error);
                     }
                     _ => {}
@@ -88,9 +88,8 @@ impl ShardService<'_> {
 
     /// Steps are omitted: they begin after their run, and are cancelled with it.
     fn open_executions(self, tenant: TenantId) -> Vec<(ExecutionId, TaskId)> {
-        self.deps.machine.read(|replica| {
-            let own =
-                replica.executions().values().filter(|open| open.tenant == tenant && !open.id.is_step());
+        self.deps.replica.read(|state| {
+            let own = state.executions().values().filter(|open| open.tenant == tenant && !open.id.is_step());
             own.map(|open| (open.id, open.task)).collect()
         })
     }

@@ -77,7 +77,7 @@ impl<'a> ShardService<'a> {
             epoch: state.epoch(tenant),
             presence: Presence::of(state, tenant),
         };
-        Ok(self.deps.machine.read(read))
+        Ok(self.deps.replica.read(read))
     }
 
     pub(super) async fn last_move_on(self, shard: &str, tenant: &str) -> Result<LastMove, LinkError> {

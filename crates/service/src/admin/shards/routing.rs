@@ -87,17 +87,17 @@ impl<'a> ShardService<'a> {
 
     /// The tenant's current stay; `None` if it is in transit or elsewhere.
     pub fn stay(self, tenant: &str) -> Option<Stay> {
-        self.deps.machine.read(|replica| match replica.place(tenant) {
-            Place::Here | Place::Arrived(_) => Some(Stay(replica.epoch(tenant))),
+        self.deps.replica.read(|state| match state.place(tenant) {
+            Place::Here | Place::Arrived(_) => Some(Stay(state.epoch(tenant))),
             // The epoch grows when a move starts, but the stay lasts until the handover.
-            Place::Copying(_) => Some(Stay(replica.epoch(tenant).saturating_sub(1))),
+            Place::Copying(_) => Some(Stay(state.epoch(tenant).saturating_sub(1))),
             _ => None,
         })
     }
 
     /// Whether a move has started, so that the handover may come at any time.
     pub fn is_leaving(self, tenant: &str) -> bool {
-        self.deps.machine.read(|replica| matches!(replica.place(tenant), Place::Copying(_)))
+        self.deps.replica.read(|state| matches!(state.place(tenant), Place::Copying(_)))
     }
 
     /// Waits until a tenant is no longer in transit.
@@ -121,7 +121,7 @@ impl<'a> ShardService<'a> {
             concurrency::spawn_local(linking::monitor((*self).clone(), shard));
         }
         let state = self.routing.clone();
-        let ((), mut entries) = self.deps.machine.subscribe(|_, _| ());
+        let ((), mut entries) = self.deps.replica.subscribe(|_, _| ());
         concurrency::spawn_local(async move {
             while let Some(applied) = entries.recv().await {
                 if applied.restored || applied.records.iter().any(|it| matches!(it.event, Event::Shard(..))) {

@@ -85,11 +85,11 @@ impl<'a> AuditService<'a> {
     /// The sequence number of a tenant's latest event; 0 if it has none.
     #[must_use]
     pub fn last_event(self, tenant: &str) -> u64 {
-        let head = |replica: &ClusterState| {
-            let tenant = replica.tenant_number(tenant)?;
-            Some(replica.tenants().get(tenant.0 as usize)?.head.sequence)
+        let head = |state: &ClusterState| {
+            let tenant = state.tenant_number(tenant)?;
+            Some(state.tenants().get(tenant.0 as usize)?.head.sequence)
         };
-        self.deps.machine.read(head).unwrap_or(0)
+        self.deps.replica.read(head).unwrap_or(0)
     }
 }
 
@@ -101,7 +101,7 @@ impl EventFeed {
     #[boxed]
     pub async fn next(&mut self) -> Result<Vec<Arc<Record>>, ServiceError> {
         let service = self.service.clone();
-        let mut applied = self.service.deps.machine.watch_applied();
+        let mut applied = self.service.deps.replica.watch_applied();
         let mut leadership = service.deps.log.leadership();
         let mut quiet = Box::pin(tokio::time::sleep(KEEP_ALIVE));
         loop {
@@ -127,7 +127,7 @@ impl EventFeed {
     #[boxed]
     pub async fn read(&mut self) -> Result<(Vec<Arc<Record>>, bool), ServiceError> {
         let Some(tenant) = self.service.tenant_number(self.caller.tenant()) else {
-            let location = self.service.deps.machine.read(|replica| replica.location(self.caller.tenant()));
+            let location = self.service.deps.replica.read(|state| state.location(self.caller.tenant()));
             // The subscriber reconnects, and continues on the tenant's shard with the same sequence numbers.
             if matches!(location, Location::At(_)) {
                 return Err(ServiceError::Stopped { reason: "the tenant has moved to another shard".into() });
@@ -135,7 +135,7 @@ impl EventFeed {
             return Ok((Vec::new(), false));
         };
         let deps = &self.service.deps;
-        self.service.await_folded(deps.machine.applied()).await?;
+        self.service.await_folded(deps.replica.applied()).await?;
         loop {
             let (records, has_more) = self.tail.after(self.after, |after| {
                 let query = EventQuery { after, limit: EVENTS_PER_BATCH, from: None, to: None };

@@ -85,7 +85,7 @@ impl<'a> AuditService<'a> {
         query: &EventQuery,
     ) -> Result<EventPage, ServiceError> {
         let stream = |after, limit| self.deps.read_models.stream(tenant, task, head, after, limit);
-        let corrections = self.deps.machine.read(|replica| replica.corrections().count);
+        let corrections = self.deps.replica.read(|state| state.corrections().count);
         let begun = |record: &Record| {
             let header = &record.header;
             header.sequence > query.after && query.from.is_none_or(|from| header.log_time() >= from.into())
@@ -107,7 +107,7 @@ impl<'a> AuditService<'a> {
     /// The name of a tenant in the replicated state.
     #[must_use]
     pub fn tenant_name(self, number: TenantId) -> Arc<str> {
-        let name = self.deps.machine.read(|replica| replica.tenant_name(number).cloned());
+        let name = self.deps.replica.read(|state| state.tenant_name(number).cloned());
         name.unwrap_or_default()
     }
 }

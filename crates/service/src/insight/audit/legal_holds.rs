@@ -82,9 +82,9 @@ impl<'a> AuditService<'a> {
     }
 
     fn placed_holds(self, caller: &Caller) -> Vec<LegalHoldView> {
-        let placed: Vec<(Arc<str>, PlacedHold)> = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let holds = tenant.into_iter().flat_map(|tenant| replica.legal_holds().of(tenant));
+        let placed: Vec<(Arc<str>, PlacedHold)> = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let holds = tenant.into_iter().flat_map(|tenant| state.legal_holds().of(tenant));
             holds.map(|(name, placed)| (name.clone(), placed.clone())).collect()
         });
         let view = |(name, placed): (Arc<str>, PlacedHold)| LegalHoldView {

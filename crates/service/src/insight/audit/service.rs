@@ -78,7 +78,7 @@ impl<'a> AuditService<'a> {
             all?;
         }
         self.await_readable(caller.consistency).await?;
-        let (log_index, frozen) = self.deps.machine.freeze();
+        let (log_index, frozen) = self.deps.replica.freeze();
         // The event log learns from the records where an arriving hash chain begins.
         self.await_stored(log_index).await?;
         // The name of a tenant that has moved away selects the history that it left behind.
@@ -182,10 +182,10 @@ impl<'a> AuditService<'a> {
         let name = may_audit(caller, None)?;
         self.await_history(caller.consistency).await?;
         let (tenant, now) = (self.tenant_number(name).ok_or(ServiceError::NoSuchTenant)?, self.now());
-        let (state, deleted) = self.deps.machine.read(|replica| {
+        let (state, deleted) = self.deps.replica.read(|cluster_state| {
             (
-                SchedulingState::of(replica, tenant, now),
-                replica.deletions().get(&tenant).map_or(0, |it| it.sequence),
+                SchedulingState::of(cluster_state, tenant, now),
+                cluster_state.deletions().get(&tenant).map_or(0, |it| it.sequence),
             )
         });
         let reason = format!("a backtest takes at most {} tasks", SchedulingState::TASKS_MAX);

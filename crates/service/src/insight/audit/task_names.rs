@@ -84,7 +84,7 @@ impl<'a> AuditService<'a> {
     fn names_of(self, caller: &Caller, tenant: TenantId, id: TaskId) -> Result<TaskNames, ServiceError> {
         let name_in =
             |definition: &Sealed| Some(caller.name_in_log(&definition.header().ok()?.task_name()).to_owned());
-        let task = self.deps.machine.read(|replica| replica.task(tenant, id).cloned());
+        let task = self.deps.replica.read(|state| state.task(tenant, id).cloned());
         let current = task.as_ref().and_then(|task| name_in(&task.definition));
         let mut names = TaskNames { periods: Vec::new(), current };
 

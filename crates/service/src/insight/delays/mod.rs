@@ -167,7 +167,7 @@ impl<'a> DelayService<'a> {
         let mut explained = self.explain_within(caller, &row, STEPS_MAX).await?;
 
         if let Some(current) = explained.periods.last_mut() {
-            let stall = self.deps.machine.read(|replica| behind_stalled_run(replica.execution(id)?, replica));
+            let stall = self.deps.replica.read(|state| behind_stalled_run(state.execution(id)?, state));
             current.notes.extend(stall);
         }
         Ok(explained)
@@ -195,7 +195,7 @@ impl<'a> DelayService<'a> {
     ) -> Result<DelayExplanation, ServiceError> {
         // The streams of these tasks end where the read models have arrived.
         let (tasks, applied) =
-            self.deps.machine.read(|replica| (replica.tasks().clone(), self.deps.machine.applied()));
+            self.deps.replica.read(|state| (state.tasks().clone(), self.deps.replica.applied()));
         self.await_folded(applied).await?;
         let (own, row) = (caller.clone(), row.clone());
         self.offload(caller.tenant(), move |service| {

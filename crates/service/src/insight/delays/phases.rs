@@ -201,7 +201,7 @@ fn from_row(row: &ExecutionRow, fired_at: Timestamp) -> Vec<(Timestamp, Phase)> 
 impl Tracer<'_> {
     /// A task as it was when the explanation began.
     pub(super) fn task(&self, id: TaskId) -> Option<&Task> {
-        let slot = self.service.deps.machine.read(|replica| Some(replica.task(self.tenant, id)?.slot))?;
+        let slot = self.service.deps.replica.read(|state| Some(state.task(self.tenant, id)?.slot))?;
         self.tasks.get(slot).filter(|task| (task.tenant, task.id) == (self.tenant, id))
     }
 
@@ -213,13 +213,13 @@ impl Tracer<'_> {
     /// Whether its last attempt has no result from a host that accepts attempts before it starts them.
     fn may_be_unaccepted(&self, row: &ExecutionRow) -> bool {
         let Some(host) = row.attempts.last().and_then(|last| last.worker.host()) else { return false };
-        self.service.deps.machine.read(|replica| match replica.execution(row.id) {
-            Some(open) => replica.acceptance(open) == Some(Acceptance::Offered),
+        self.service.deps.replica.read(|state| match state.execution(row.id) {
+            Some(open) => state.acceptance(open) == Some(Acceptance::Offered),
             // The cluster has ended it, and so the attempt has the leader's time.
             None => {
                 matches!(row.status, Status::Cancelled | Status::TimedOut)
                     && row.attempts.last().is_some_and(|last| last.finished_at == row.finished_at)
-                    && replica.instances(&agent_id(self.tenant, &host.into())).is_some()
+                    && state.instances(&agent_id(self.tenant, &host.into())).is_some()
             }
         })
     }

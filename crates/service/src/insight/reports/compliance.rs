@@ -82,8 +82,8 @@ impl ReportService<'_> {
             tally.chain.last = models.begin(tenant);
             let head = self
                 .deps
-                .machine
-                .read(|replica| replica.tenants().get(tenant.0 as usize).map_or(0, |it| it.head.sequence));
+                .replica
+                .read(|state| state.tenants().get(tenant.0 as usize).map_or(0, |it| it.head.sequence));
             let is_long = head.saturating_sub(tally.chain.last.sequence) > UNDIGESTED_EVENTS_MAX;
             self.tally_events(tenant, &mut tally, is_long.then_some(DIGEST_EVENTS)).await?;
             executions = models
@@ -109,9 +109,9 @@ impl ReportService<'_> {
             }
         };
         // The audit log shows the same names and roles, so listing them needs no right to manage keys.
-        let keys = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let keys = tenant.into_iter().flat_map(|tenant| replica.security().api_keys_of(tenant));
+        let keys = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let keys = tenant.into_iter().flat_map(|tenant| state.security().api_keys_of(tenant));
             keys.map(|(_, stored)| stored.into()).collect()
         });
         Ok(Compliance { keys, deeds: tally.actions, fires, chain: tally.chain })

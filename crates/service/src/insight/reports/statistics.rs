@@ -255,7 +255,7 @@ impl<'a> ReportService<'a> {
 
     /// Whether the tenant's rollups are kept up to date. With more tasks, a reader may have to build them.
     fn has_few_tasks(self, tenant: TenantId) -> bool {
-        self.deps.machine.read(|replica| replica.used(tenant).tasks) <= LIVE_ROLLUP_TASKS_MAX as u64
+        self.deps.replica.read(|state| state.used(tenant).tasks) <= LIVE_ROLLUP_TASKS_MAX as u64
     }
 
     /// The tasks that a query selects, if they are few.

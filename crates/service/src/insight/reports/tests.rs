@@ -84,7 +84,7 @@ impl Scene {
         }
         let run = self.run(tasks[0]).await;
         self.node.succeed(run);
-        self.node.projections.wait_folded(self.node.machine.applied()).await.expect("folded");
+        self.node.projections.wait_folded(self.node.replica.applied()).await.expect("folded");
         let model = self.node.projections.execution(self.tenant(), run).expect("memory").expect("folded");
         let mut row = ExecutionRow::clone(&model);
         let mut quarter = RollupCollector::by_task(None);
@@ -114,7 +114,7 @@ async fn rollups_match_exact_counts_and_follow_an_execution_that_ends_later() {
     scene.node.fail(late);
     assert_eq!(scene.compare(None).await.total.failed(), 31);
 
-    scene.node.projections.synced(scene.node.machine.applied()).await.expect("written");
+    scene.node.projections.synced(scene.node.replica.applied()).await.expect("written");
     let models = &scene.node.service.deps.read_models;
     let has_more = |limit| {
         models.has_more_executions(scene.tenant(), &BTreeSet::from([tests]), (NOW, NOW.plus(DAY)), limit)
@@ -126,7 +126,7 @@ async fn rollups_match_exact_counts_and_follow_an_execution_that_ends_later() {
 async fn digests_give_the_same_compliance_data_as_reading_every_event() {
     let scene = Scene::start();
     scene.run_many().await;
-    scene.node.projections.wait_folded(scene.node.machine.applied()).await.expect("folded");
+    scene.node.projections.wait_folded(scene.node.replica.applied()).await.expect("folded");
     let range = Range { from: NOW.plus(Span::seconds(50)), to: NOW.plus(Span::seconds(250)) };
     let tally = async |stride| {
         let mut tally = EventTally::new(range);

@@ -36,7 +36,7 @@ impl<'a> AlertService<'a> {
     #[boxed('a)]
     pub(super) async fn sample_writers(self) {
         let heads: Vec<u64> =
-            self.deps.machine.read(|replica| replica.tenants().iter().map(|it| it.head.sequence).collect());
+            self.deps.replica.read(|state| state.tenants().iter().map(|it| it.head.sequence).collect());
         let mut before = std::mem::replace(&mut self.alert_memory.writers.lock().heads, heads.clone());
         if before.is_empty() {
             return;
@@ -85,11 +85,11 @@ impl<'a> AlertService<'a> {
         largest.sort_unstable();
 
         let sees_all = caller.may(Permission::ManageCluster).is_ok() && !caller.is_limited();
-        let named: Vec<String> = self.deps.machine.read(|replica| {
+        let named: Vec<String> = self.deps.replica.read(|state| {
             let describe = |&(mib, (tenant, task)): &(u64, (TenantId, TaskId))| {
-                let task = replica.task(tenant, task).filter(|_| mib > 0)?;
+                let task = state.task(tenant, task).filter(|_| mib > 0)?;
                 let name = caller.name_of(task)?;
-                let tenant: &str = replica.tenant_name(tenant)?;
+                let tenant: &str = state.tenant_name(tenant)?;
                 if sees_all {
                     return Some(format!("`{name}` of tenant {tenant} (about {mib} MiB)"));
                 }

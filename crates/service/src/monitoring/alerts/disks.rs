@@ -37,7 +37,7 @@ impl<'a> AlertService<'a> {
     pub async fn sample_disks(self) {
         let watch = self.alert_memory.disk_watch.get().copied();
         if watch.is_none()
-            && !self.deps.machine.read(|it| it.alerts().all().any(|(.., rule)| is_forecast(rule)))
+            && !self.deps.replica.read(|it| it.alerts().all().any(|(.., rule)| is_forecast(rule)))
         {
             return;
         }
@@ -103,8 +103,8 @@ impl<'a> AlertService<'a> {
 
     /// The part of a message with the size of a node's workspaces, if it has any.
     fn workspaces_text(self, node: NodeId) -> String {
-        let text = self.deps.machine.read(|replica| {
-            let host = replica.agents().get(&(TenantId::CLUSTER, node_host(node)))?;
+        let text = self.deps.replica.read(|state| {
+            let host = state.agents().get(&(TenantId::CLUSTER, node_host(node)))?;
             Some(format!(", and has {} of workspaces", host.report.facts.get(WORKSPACES_FACT)?))
         });
         text.unwrap_or_default()
@@ -131,7 +131,7 @@ impl<'a> AlertService<'a> {
     /// The status warning for a full disk on which a legal hold prevents pruning.
     pub(crate) fn held_disk_warning(self, status: &ClusterStatus) -> Option<String> {
         status.nodes.iter().find(|node| node.disk.is_some_and(|disk| disk.level == Level::Exhausted))?;
-        let is_held = self.deps.machine.read(|state| !state.legal_holds().is_empty());
+        let is_held = self.deps.replica.read(|state| !state.legal_holds().is_empty());
         is_held.then(|| "a legal hold keeps its tenant's events and all output from being pruned: see `escapement legal-hold list`".into())
     }
 
@@ -140,14 +140,14 @@ impl<'a> AlertService<'a> {
     async fn update_automatic_rules(self, status: &ClusterStatus) {
         let limit = MetricRule::DEFAULT_DISK_FULL_IN;
         let is_filling = self.read_disks(status, limit, false).is_some_and(|reading| reading.is_violated);
-        let tenants: BTreeSet<Arc<str>> = self.deps.machine.read(|replica| {
-            let alerts = replica.alerts();
-            let name_of = |tenant: TenantId| Some(replica.tenants().get(tenant.0 as usize)?.name.clone());
+        let tenants: BTreeSet<Arc<str>> = self.deps.replica.read(|state| {
+            let alerts = state.alerts();
+            let name_of = |tenant: TenantId| Some(state.tenants().get(tenant.0 as usize)?.name.clone());
             if is_filling {
                 let lacks_rule = |tenant: &TenantId| {
                     !alerts.of(*tenant).any(|(name, stored)| &**name == AUTOMATIC_RULE || is_forecast(stored))
                 };
-                let notified = replica.notifications().all().map(|(tenant, ..)| tenant);
+                let notified = state.notifications().all().map(|(tenant, ..)| tenant);
                 return notified.filter(lacks_rule).filter_map(name_of).collect();
             }
             let settled = alerts.all().filter(|(_, name, stored)| {

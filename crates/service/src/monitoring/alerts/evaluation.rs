@@ -56,11 +56,11 @@ pub(super) fn alerts_caller(tenant: &str, name: &str) -> Caller {
 impl<'a> AlertService<'a> {
     /// Returns the tenant and name of every alert rule in the cluster.
     pub fn all_alerts(self) -> Vec<(Arc<str>, Arc<str>)> {
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             let named = |(tenant, name, _): (TenantId, &Arc<str>, &StoredAlert)| {
-                Some((replica.tenants().get(tenant.0 as usize)?.name.clone(), name.clone()))
+                Some((state.tenants().get(tenant.0 as usize)?.name.clone(), name.clone()))
             };
-            replica.alerts().all().filter_map(named).collect()
+            state.alerts().all().filter_map(named).collect()
         })
     }
 
@@ -175,16 +175,16 @@ impl<'a> AlertService<'a> {
     fn read_queue(self, caller: &Caller, rule: &MetricRule) -> Reading {
         let now = self.now();
         let mut scope = self.scope(caller, rule);
-        let waiting: Vec<(TaskId, Span)> = self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Vec::new() };
+        let waiting: Vec<(TaskId, Span)> = self.deps.replica.read(|state| {
+            let Some(tenant) = state.tenant_number(caller.tenant()) else { return Vec::new() };
             let fits = |open: &&Arc<Execution>| {
                 let in_queue = |queue: &String| {
                     matches!(&open.rules.requirement, Requirement::Queue(name) if **name == **queue)
                 };
                 open.tenant == tenant
-                    && (open.stage == Stage::Queued || open.options().is_returned) && !replica.queue().is_parked(open) && rule.queue.as_ref().is_none_or(in_queue)
+                    && (open.stage == Stage::Queued || open.options().is_returned) && !state.queue().is_parked(open) && rule.queue.as_ref().is_none_or(in_queue)
             };
-            let open = replica.executions().values().filter(fits);
+            let open = state.executions().values().filter(fits);
             open.map(|open| (open.task, now.since(open.queued_at))).collect()
         });
         let waited =

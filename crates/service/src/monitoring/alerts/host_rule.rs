@@ -102,12 +102,12 @@ impl AlertService<'_> {
     /// The status warning for rules on hosts in a tenant that has none.
     pub(crate) fn hostless_warning(self, caller: &Caller) -> Option<String> {
         caller.may(Permission::Read).ok()?;
-        let rules = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            if replica.agents().of(tenant).any(|(_, agent)| !agent.is_revoked) {
+        let rules = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant())?;
+            if state.agents().of(tenant).any(|(_, agent)| !agent.is_revoked) {
                 return None;
             }
-            let on_hosts = replica
+            let on_hosts = state
                 .alerts()
                 .of(tenant)
                 .filter(|(_, stored)| matches!(AlertRule::from_stored(&stored.rule), Ok(AlertRule::Host(_))));

@@ -147,8 +147,8 @@ impl<'a> AlertService<'a> {
         caller.may_on_some_tasks(Permission::Read)?;
         let found = self.find_task(caller.tenant(), task).filter(|it| caller.reaches(it));
         let Some(found) = found else { return Ok(Vec::new()) };
-        let mut rules = self.deps.machine.read(|replica| {
-            let all = replica.alerts().of(found.tenant).filter_map(|(_, stored)| {
+        let mut rules = self.deps.replica.read(|state| {
+            let all = state.alerts().of(found.tenant).filter_map(|(_, stored)| {
                 let rule = result_rule_of(stored).filter(|rule| rule.tasks.fits(&found))?;
                 let findings = stored.raised.values().map(|(_, finding)| finding);
                 let own = findings.filter(|finding| finding.about.is_some_and(|(about, _)| about == task));

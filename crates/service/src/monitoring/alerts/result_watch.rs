@@ -92,10 +92,10 @@ impl<'a> AlertService<'a> {
     #[boxed('a)]
     pub async fn check_results(self, watch: &mut ResultWatch) {
         // The rules and the end of the log are read together, so that no rule sees the results of its successor.
-        let tenants = self.deps.machine.read(|replica| {
+        let tenants = self.deps.replica.read(|state| {
             let mut tenants = BTreeMap::<TenantId, (Arc<str>, u64, Vec<WatchedRule>)>::new();
-            for (tenant, name, stored) in replica.alerts().all() {
-                let Some(owner) = replica.tenants().get(tenant.0 as usize) else { continue };
+            for (tenant, name, stored) in state.alerts().all() {
+                let Some(owner) = state.tenants().get(tenant.0 as usize) else { continue };
                 let end = owner.head.sequence;
                 let (.., rules) =
                     tenants.entry(tenant).or_insert_with(|| (owner.name.clone(), end, Vec::new()));
@@ -205,8 +205,8 @@ impl RuleCheck<'_> {
 
     /// The rule's alerts about one task, or about all.
     fn raised(&self, only: Option<TaskId>) -> Vec<AlertFinding> {
-        self.service.deps.machine.read(|replica| {
-            let stored = replica.alerts().get(self.tenant, &self.watched.name);
+        self.service.deps.replica.read(|state| {
+            let stored = state.alerts().get(self.tenant, &self.watched.name);
             let all =
                 stored.into_iter().flat_map(|stored| stored.raised.values()).map(|(_, finding)| finding);
             all.filter(|finding| only.is_none() || finding.about.map(|(task, _)| task) == only)

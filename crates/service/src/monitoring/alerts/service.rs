@@ -85,11 +85,11 @@ impl<'a> AlertService<'a> {
     pub async fn alerts(self, caller: &Caller) -> Result<Vec<AlertView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let names: Vec<Arc<str>> = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
+        let names: Vec<Arc<str>> = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
             tenant
                 .into_iter()
-                .flat_map(|tenant| replica.alerts().of(tenant))
+                .flat_map(|tenant| state.alerts().of(tenant))
                 .map(|(name, _)| name.clone())
                 .collect()
         });
@@ -120,7 +120,7 @@ impl<'a> AlertService<'a> {
 
     /// Returns the stored alert rule.
     pub(crate) fn find_alert(self, tenant: &str, name: &str) -> Option<StoredAlert> {
-        self.deps.machine.read(|replica| replica.alerts().get(replica.tenant_number(tenant)?, name).cloned())
+        self.deps.replica.read(|state| state.alerts().get(state.tenant_number(tenant)?, name).cloned())
     }
 
     async fn view_alert(self, caller: &Caller, name: &str) -> Result<Option<AlertView>, ServiceError> {

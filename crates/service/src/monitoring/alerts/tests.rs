@@ -53,7 +53,7 @@ impl Scene {
     }
 
     async fn fold(&self) {
-        self.node.projections.wait_folded(self.node.machine.applied()).await.expect("folded");
+        self.node.projections.wait_folded(self.node.replica.applied()).await.expect("folded");
     }
 
     async fn check(&self) {

@@ -129,7 +129,7 @@ impl<'a> MonitorService<'a> {
         self.barrier().await?;
         let generation = self.generation(caller, None).saturating_add(rotate.into());
         // A tenant that is created again must not get the key of the deleted one.
-        let deleted_at = self.deps.machine.read(|replica| {
+        let deleted_at = self.deps.replica.read(|replica| {
             Some(replica.deletions().get(&replica.tenant_number(caller.tenant())?)?.sequence)
         });
         let message = format!("tenant {generation} {} {}", deleted_at.unwrap_or(0), caller.tenant());
@@ -148,7 +148,7 @@ impl<'a> MonitorService<'a> {
     #[boxed('a)]
     pub async fn ping_target(self, key: &str, secret: Option<&[u8; 32]>) -> Result<PingTarget, ServiceError> {
         self.barrier().await?;
-        let stored = self.deps.machine.read(|replica| {
+        let stored = self.deps.replica.read(|replica| {
             let (tenant, task) = replica.monitors().keys().owner(&digest_of(key))?;
             Some(PingTarget { tenant: replica.tenant_name(tenant)?.clone(), task })
         });
@@ -158,7 +158,7 @@ impl<'a> MonitorService<'a> {
         let secret = secret.ok_or(ServiceError::NoSuchTask)?;
         let id = signed_task(secret, key).ok_or(ServiceError::NoSuchTask)?;
         let tenant =
-            self.deps.machine.read(|replica| tenant_of(replica, id)).ok_or(ServiceError::NoSuchTask)?;
+            self.deps.replica.read(|replica| tenant_of(replica, id)).ok_or(ServiceError::NoSuchTask)?;
         let caller = ping_caller(&tenant, format!("ping-{id}").into());
         if self.generation(&caller, Some(id)) > 0 {
             return Err(ServiceError::NoSuchTask);
@@ -179,7 +179,7 @@ impl<'a> MonitorService<'a> {
             replica.supports(Capability::Monitors) && !replica.monitors().is_migrating()
         };
         loop {
-            if self.deps.machine.read(is_migrated) && self.try_store_migrated_ping_keys(secret).await.is_ok()
+            if self.deps.replica.read(is_migrated) && self.try_store_migrated_ping_keys(secret).await.is_ok()
             {
                 return;
             }
@@ -188,7 +188,7 @@ impl<'a> MonitorService<'a> {
     }
 
     async fn try_store_migrated_ping_keys(self, secret: &[u8; 32]) -> Result<(), ServiceError> {
-        let missing: Vec<(Arc<str>, TaskId)> = self.deps.machine.read(|replica| {
+        let missing: Vec<(Arc<str>, TaskId)> = self.deps.replica.read(|replica| {
             let monitors = replica.monitors();
             let missing = monitors
                 .migrated()
@@ -202,10 +202,10 @@ impl<'a> MonitorService<'a> {
     }
 
     fn generation(self, caller: &Caller, task: Option<TaskId>) -> u32 {
-        let read = |replica: &ClusterState| {
-            replica.monitors().keys().generation(replica.tenant_number(caller.tenant())?, task)
+        let read = |state: &ClusterState| {
+            state.monitors().keys().generation(state.tenant_number(caller.tenant())?, task)
         };
-        self.deps.machine.read(read).unwrap_or(0)
+        self.deps.replica.read(read).unwrap_or(0)
     }
 
     async fn issue_task_keys(
@@ -228,10 +228,10 @@ impl<'a> MonitorService<'a> {
         generation: u32,
         digests: Vec<KeyDigest>,
     ) -> Result<(), ServiceError> {
-        let are_stored = |replica: &ClusterState| {
-            digests.iter().all(|digest| replica.monitors().keys().owner(digest).is_some())
+        let are_stored = |state: &ClusterState| {
+            digests.iter().all(|digest| state.monitors().keys().owner(digest).is_some())
         };
-        if self.deps.machine.read(are_stored) {
+        if self.deps.replica.read(are_stored) {
             return Ok(());
         }
         let request = Request::Monitor(MonitorRequest::IssueKeys { task, generation, digests, since: Since });

@@ -54,13 +54,13 @@ impl<'a> MonitorService<'a> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let search = query.search.to_lowercase();
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|cluster_state| {
             let mut overview = MonitorOverview::default();
-            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Ok(overview) };
-            let mut monitors = replica.monitors().of(tenant, query.from);
+            let Some(tenant) = cluster_state.tenant_number(caller.tenant()) else { return Ok(overview) };
+            let mut monitors = cluster_state.monitors().of(tenant, query.from);
             let mut found = Vec::new();
             for (id, monitor) in monitors.by_ref().take(OVERVIEW_MONITORS_MAX) {
-                let Some(task) = replica.task(tenant, id).filter(|task| caller.reaches(task)) else {
+                let Some(task) = cluster_state.task(tenant, id).filter(|task| caller.reaches(task)) else {
                     continue;
                 };
                 if search.is_empty()
@@ -74,7 +74,7 @@ impl<'a> MonitorService<'a> {
             overview.counts = BY_URGENCY.map(|state| (state, in_state(state).count())).into();
             let states = BY_URGENCY.into_iter().filter(|state| query.state.is_none_or(|only| only == *state));
             for (_, task, monitor) in states.flat_map(in_state).skip(query.start).take(query.limit) {
-                overview.items.push(MonitorView::of(caller, replica, task, monitor)?);
+                overview.items.push(MonitorView::of(caller, cluster_state, task, monitor)?);
             }
             Ok(overview)
         })

@@ -74,9 +74,9 @@ pub fn ping_caller(tenant: &str, correlation_id: Arc<str>) -> Caller {
 }
 
 /// The name of the tenant that has a task.
-pub(crate) fn tenant_of(replica: &ClusterState, id: TaskId) -> Option<Arc<str>> {
-    let mut tenants = (0..).map(TenantId).zip(replica.tenants());
-    tenants.find(|(number, _)| replica.task(*number, id).is_some()).map(|(_, tenant)| tenant.name.clone())
+pub(crate) fn tenant_of(state: &ClusterState, id: TaskId) -> Option<Arc<str>> {
+    let mut tenants = (0..).map(TenantId).zip(state.tenants());
+    tenants.find(|(number, _)| state.task(*number, id).is_some()).map(|(_, tenant)| tenant.name.clone())
 }
 
 impl<'a> MonitorService<'a> {
@@ -87,8 +87,7 @@ impl<'a> MonitorService<'a> {
     #[boxed('a)]
     pub async fn ping(self, id: TaskId, signal: Signal, output: &str) -> Result<(), ServiceError> {
         self.barrier().await?;
-        let tenant =
-            self.deps.machine.read(|replica| tenant_of(replica, id)).ok_or(ServiceError::NoSuchTask)?;
+        let tenant = self.deps.replica.read(|state| tenant_of(state, id)).ok_or(ServiceError::NoSuchTask)?;
         let caller = ping_caller(&tenant, format!("ping-{id}").into());
         self.record_ping(&caller, id, PingReport { signal: Some(signal), run_id: None, output }).await
     }
@@ -135,10 +134,10 @@ impl<'a> MonitorService<'a> {
     ) -> Result<(TaskId, bool), ServiceError> {
         let ambiguous = |tasks| ServiceError::SeveralNamed { name: slug.into(), tasks };
         for _ in 0..CREATE_ATTEMPTS_MAX {
-            let (seen, found) = self.deps.machine.read(|replica| {
-                let tenant = replica.tenant_number(caller.tenant());
-                let found = tenant.into_iter().flat_map(|tenant| replica.monitors().with_slug(tenant, slug));
-                (replica.revisions(), found.take(2).collect::<Vec<_>>())
+            let (seen, found) = self.deps.replica.read(|state| {
+                let tenant = state.tenant_number(caller.tenant());
+                let found = tenant.into_iter().flat_map(|tenant| state.monitors().with_slug(tenant, slug));
+                (state.revisions(), found.take(2).collect::<Vec<_>>())
             });
             match found[..] {
                 [only] => return Ok((only, false)),

@@ -61,8 +61,8 @@ impl MonitorService<'_> {
 
     /// The oldest execution of a task that waits for a ping.
     fn waiting(self, caller: &Caller, id: TaskId) -> Option<ExecutionId> {
-        let is_waiting = |replica: &ClusterState, execution: &ExecutionId| {
-            replica.execution(*execution).is_some_and(|open| match &open.stage {
+        let is_waiting = |state: &ClusterState, execution: &ExecutionId| {
+            state.execution(*execution).is_some_and(|open| match &open.stage {
                 Stage::Queued => true,
                 Stage::Running(grant) => {
                     matches!(&grant.holder, Holder::Outside { worker, .. } if **worker == *WORKER)
@@ -70,9 +70,9 @@ impl MonitorService<'_> {
                 Stage::Held | Stage::Retrying { .. } | Stage::RunningSteps { .. } => false,
             })
         };
-        self.deps.machine.read(|replica| {
-            let task = replica.task(replica.tenant_number(caller.tenant())?, id)?;
-            task.activity.open.iter().find(|execution| is_waiting(replica, execution)).copied()
+        self.deps.replica.read(|state| {
+            let task = state.task(state.tenant_number(caller.tenant())?, id)?;
+            task.activity.open.iter().find(|execution| is_waiting(state, execution)).copied()
         })
     }
 
@@ -85,7 +85,7 @@ impl MonitorService<'_> {
         else {
             return Ok(self.task_service().start_job(caller, id, None).await?.first.id);
         };
-        let mut applied = self.deps.machine.watch_applied();
+        let mut applied = self.deps.replica.watch_applied();
         match self
             .schedule_service()
             .change_occurrence(
@@ -119,8 +119,8 @@ impl MonitorService<'_> {
         execution: ExecutionId,
     ) -> Result<(ExecutionId, u64), ServiceError> {
         caller.may(Permission::Work)?;
-        let (token, lease) = self.deps.machine.read(|replica| {
-            let open = replica.execution(execution);
+        let (token, lease) = self.deps.replica.read(|state| {
+            let open = state.execution(execution);
             let token = open.and_then(|open| open.grant()).map(|grant| grant.token);
             (token, open.map_or(Span::ZERO, |open| open.rules.timeout))
         });

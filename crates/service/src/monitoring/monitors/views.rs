@@ -35,16 +35,16 @@ pub struct MonitorView {
 impl MonitorView {
     pub(super) fn of(
         caller: &Caller,
-        replica: &ClusterState,
+        state: &ClusterState,
         task: &Task,
         monitor: &Arc<Monitor>,
     ) -> Result<Self, ServiceError> {
         let expected_at = match monitor.expectation {
             Some(ping) => Some(ping.at),
             None if monitor.settings.period.is_some() => None,
-            None => Fires::of(task, replica.calendars().named_by(task))?.next(),
+            None => Fires::of(task, state.calendars().named_by(task))?.next(),
         };
-        let name = caller.name_by_id(replica, task.tenant, task.id);
+        let name = caller.name_by_id(state, task.tenant, task.id);
         Ok(Self { task: task.id, name, monitor: monitor.clone(), expected_at })
     }
 }
@@ -53,9 +53,9 @@ impl<'a> MonitorService<'a> {
     /// Whether a task of the caller's tenant is a monitor, in this node's state.
     #[must_use]
     pub fn is_monitor(self, caller: &Caller, id: TaskId) -> bool {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            tenant.is_some_and(|tenant| replica.monitors().get(tenant, id).is_some())
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            tenant.is_some_and(|tenant| state.monitors().get(tenant, id).is_some())
         })
     }
 
@@ -68,9 +68,9 @@ impl<'a> MonitorService<'a> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let task = self.require_task(caller, id).await?;
-        self.deps.machine.read(|replica| {
-            let monitor = replica.monitors().get(task.tenant, id);
-            monitor.map(|monitor| MonitorView::of(caller, replica, &task, monitor)).transpose()
+        self.deps.replica.read(|state| {
+            let monitor = state.monitors().get(task.tenant, id);
+            monitor.map(|monitor| MonitorView::of(caller, state, &task, monitor)).transpose()
         })
     }
 
@@ -88,16 +88,16 @@ impl<'a> MonitorService<'a> {
     ) -> Result<Vec<MonitorView>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };
-            let monitors = replica.monitors().of(tenant, from);
+        self.deps.replica.read(|cluster_state| {
+            let Some(tenant) = cluster_state.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };
+            let monitors = cluster_state.monitors().of(tenant, from);
             let matching = monitors.filter(|(_, monitor)| state.is_none_or(|state| monitor.state == state));
             let visible = matching
-                .filter_map(|(id, monitor)| Some((replica.task(tenant, id)?, monitor)))
+                .filter_map(|(id, monitor)| Some((cluster_state.task(tenant, id)?, monitor)))
                 .filter(|(task, _)| caller.reaches(task));
             visible
                 .take(limit)
-                .map(|(task, monitor)| MonitorView::of(caller, replica, task, monitor))
+                .map(|(task, monitor)| MonitorView::of(caller, cluster_state, task, monitor))
                 .collect()
         })
     }

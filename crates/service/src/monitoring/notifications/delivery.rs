@@ -41,11 +41,10 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(50);
 impl<'a> NotificationService<'a> {
     /// Returns the tenant, name and version of every notification in the cluster.
     pub fn all_notifications(self) -> Vec<(Arc<str>, Arc<str>, u32)> {
-        self.deps.machine.read(|replica| {
-            let all =
-                replica.notifications().all().filter(|(tenant, ..)| !replica.queue().is_suspended(*tenant));
+        self.deps.replica.read(|state| {
+            let all = state.notifications().all().filter(|(tenant, ..)| !state.queue().is_suspended(*tenant));
             all.filter_map(|(tenant, name, stored)| {
-                Some((replica.tenant_name(tenant)?.clone(), name.clone(), stored.version))
+                Some((state.tenant_name(tenant)?.clone(), name.clone(), stored.version))
             })
             .collect()
         })
@@ -62,8 +61,7 @@ impl<'a> NotificationService<'a> {
             tokio::time::sleep(PAUSE).await;
             return Ok(());
         };
-        let is_changed =
-            |replica: &ClusterState| (!has_version(replica, tenant, name, version)).then_some(());
+        let is_changed = |state: &ClusterState| (!has_version(state, tenant, name, version)).then_some(());
         tokio::select! {
             biased;
             () = self.until(is_changed) => Ok(()),
@@ -130,9 +128,9 @@ impl<'a> NotificationService<'a> {
         let tenant = caller.tenant();
         // Saving a notification queues its undelivered messages again, and soon cancels this loop. A message that
         // it began to send in between would be sent twice.
-        let next = |replica: &ClusterState| {
-            next_message(replica, tenant, name, destination)
-                .filter(|_| has_version(replica, tenant, name, version))
+        let next = |state: &ClusterState| {
+            next_message(state, tenant, name, destination)
+                .filter(|_| has_version(state, tenant, name, version))
         };
         loop {
             let number = self.until(next).await;
@@ -205,15 +203,15 @@ impl<'a> NotificationService<'a> {
     async fn await_turn(self, tenant: &str, name: &str, destination: &str, number: u64) -> bool {
         let is_quiet = || {
             let now = self.now();
-            let check = |replica: &ClusterState| {
-                replica.tenant_number(tenant).is_some_and(|id| replica.is_quiet(id, name, now))
+            let check = |state: &ClusterState| {
+                state.tenant_number(tenant).is_some_and(|id| state.is_quiet(id, name, now))
             };
-            self.deps.machine.read(check)
+            self.deps.replica.read(check)
         };
         while is_quiet() || self.barrier().await.is_err() || is_quiet() {
             tokio::time::sleep(PAUSE).await;
         }
-        self.deps.machine.read(|replica| next_message(replica, tenant, name, destination)) == Some(number)
+        self.deps.replica.read(|state| next_message(state, tenant, name, destination)) == Some(number)
     }
 
     async fn attempt_destination(
@@ -232,10 +230,10 @@ impl<'a> NotificationService<'a> {
 
     /// Waits until `check` finds something in the state.
     async fn until<T>(self, check: impl Fn(&ClusterState) -> Option<T>) -> T {
-        let mut applied = self.deps.machine.watch_applied();
+        let mut applied = self.deps.replica.watch_applied();
         loop {
             applied.mark_unchanged();
-            if let Some(found) = self.deps.machine.read(&check) {
+            if let Some(found) = self.deps.replica.read(&check) {
                 return found;
             }
             if applied.changed().await.is_err() {
@@ -246,13 +244,13 @@ impl<'a> NotificationService<'a> {
     }
 }
 
-fn has_version(replica: &ClusterState, tenant: &str, name: &str, version: u32) -> bool {
-    let stored = replica.tenant_number(tenant).and_then(|tenant| replica.notifications().get(tenant, name));
+fn has_version(state: &ClusterState, tenant: &str, name: &str, version: u32) -> bool {
+    let stored = state.tenant_number(tenant).and_then(|tenant| state.notifications().get(tenant, name));
     stored.is_some_and(|stored| stored.version == version)
 }
 
 /// The number of the message at the head of an outbox.
-fn next_message(replica: &ClusterState, tenant: &str, name: &str, destination: &str) -> Option<u64> {
-    let tracker = replica.notifications().tracker(replica.tenant_number(tenant)?, name)?;
+fn next_message(state: &ClusterState, tenant: &str, name: &str, destination: &str) -> Option<u64> {
+    let tracker = state.notifications().tracker(state.tenant_number(tenant)?, name)?;
     Some(tracker.outboxes().get(destination)?.next_message()?.number)
 }

@@ -137,8 +137,8 @@ impl<'a> NotificationService<'a> {
     /// The incidents and outboxes of a notification, once it has a policy.
     pub(super) fn tracker(self, tenant: &str, name: &str) -> Option<Arc<Tracker>> {
         self.deps
-            .machine
-            .read(|replica| replica.notifications().tracker(replica.tenant_number(tenant)?, name).cloned())
+            .replica
+            .read(|state| state.notifications().tracker(state.tenant_number(tenant)?, name).cloned())
     }
 
     pub(super) async fn submit_incident_request(

@@ -34,7 +34,7 @@ impl NotificationService<'_> {
         let monotonic = Span(u64::try_from(self.clock().monotonic().as_millis()).ok()?);
         let now = self.now();
         let mut signals =
-            self.deps.machine.read(|replica| watch.check(replica, &members, &tracker, monotonic, now));
+            self.deps.replica.read(|state| watch.check(state, &members, &tracker, monotonic, now));
         if signals.is_empty() {
             return None;
         }

@@ -365,9 +365,9 @@ impl NotificationService<'_> {
 
     /// The recorded position of a notification in a log.
     fn position(self, tenant: &str, name: &str, log: Log) -> Option<u64> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(tenant)?;
-            let all = replica.notifications();
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(tenant)?;
+            let all = state.notifications();
             match log {
                 Log::Tenant => all.get(tenant, name).map(|stored| stored.settled),
                 Log::Cluster => all.tracker(tenant, name)?.cluster_position(),

@@ -123,9 +123,9 @@ impl<'a> NotificationService<'a> {
         let uses = |stored: &StoredNotification| {
             read_rule(stored).is_ok_and(|rule| rule.calendars.iter().any(|name| name == calendar))
         };
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(tenant);
-            let all = tenant.into_iter().flat_map(|tenant| replica.notifications().of(tenant));
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(tenant);
+            let all = tenant.into_iter().flat_map(|tenant| state.notifications().of(tenant));
             all.filter(|(_, stored)| uses(stored)).map(|(name, _)| name.clone()).collect()
         })
     }
@@ -241,9 +241,9 @@ impl<'a> NotificationService<'a> {
     pub async fn notifications(self, caller: &Caller) -> Result<Vec<NotificationView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let names: Vec<Arc<str>> = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let all = tenant.into_iter().flat_map(|tenant| replica.notifications().of(tenant));
+        let names: Vec<Arc<str>> = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let all = tenant.into_iter().flat_map(|tenant| state.notifications().of(tenant));
             all.map(|(name, _)| name.clone()).collect()
         });
         let views = names.iter().map(|name| self.view_notification(caller, name));
@@ -402,9 +402,7 @@ impl<'a> NotificationService<'a> {
     }
 
     pub(crate) fn stored_notification(self, tenant: &str, name: &str) -> Option<StoredNotification> {
-        self.deps
-            .machine
-            .read(|replica| replica.notifications().get(replica.tenant_number(tenant)?, name).cloned())
+        self.deps.replica.read(|state| state.notifications().get(state.tenant_number(tenant)?, name).cloned())
     }
 
     pub(super) fn view_notification(
@@ -423,10 +421,9 @@ impl<'a> NotificationService<'a> {
         let destinations =
             tracker.as_ref().map(|one| destination_views(one, decrypted.as_ref().ok())).unwrap_or_default();
         let in_quiet_hours = tracker.as_ref().and_then(|_| {
-            let is_quiet = |replica: &ClusterState| {
-                Some(replica.is_quiet(replica.tenant_number(caller.tenant())?, name, now))
-            };
-            self.deps.machine.read(is_quiet)
+            let is_quiet =
+                |state: &ClusterState| Some(state.is_quiet(state.tenant_number(caller.tenant())?, name, now));
+            self.deps.replica.read(is_quiet)
         });
         let delayed = match tracker {
             Some(_) => destinations.iter().filter_map(|destination| destination.failing.clone()).min(),

@@ -238,9 +238,9 @@ impl<'a> Translator<'a> {
     fn read_absence(&mut self, record: &Record, task: TaskId) -> bool {
         let tenant = record.header.tenant;
         let reports_hosts = self.reports_condition("AgentOffline");
-        let reason = self.service.deps.machine.read(|replica| {
-            let hosts = hosts_of_task(replica.task(tenant, task)?, replica);
-            let agent = |name: &Arc<str>| replica.agents().get(&agent_id(tenant, name));
+        let reason = self.service.deps.replica.read(|state| {
+            let hosts = hosts_of_task(state.task(tenant, task)?, state);
+            let agent = |name: &Arc<str>| state.agents().get(&agent_id(tenant, name));
             let is_drained = |name| agent(name).is_some_and(|it| it.is_drained);
             let is_reported = |name| reports_hosts && agent(name).is_some_and(|it| !it.is_online);
             match &hosts[..] {
@@ -276,7 +276,7 @@ impl<'a> Translator<'a> {
             // The success of another execution does not help one that is still overdue.
             IncidentKind::Overdue => {
                 let overdue = self.tracker.incidents().get(subject).and_then(|open| open.detail.execution);
-                let is_open = |id| self.service.deps.machine.read(|replica| replica.execution(id).is_some());
+                let is_open = |id| self.service.deps.replica.read(|state| state.execution(id).is_some());
                 overdue == success.event.execution() || !overdue.is_some_and(is_open)
             }
             // Otherwise it ends when an execution starts on time.
@@ -408,8 +408,8 @@ impl<'a> Translator<'a> {
         };
         let Some(name) = subject.strip_prefix(API_KEY_SUBJECT) else { return false };
         // A key that is older than the event and still exists was disabled or enabled explicitly.
-        self.service.deps.machine.read(|replica| {
-            let mut keys = replica.security().api_keys_of(record.header.tenant);
+        self.service.deps.replica.read(|state| {
+            let mut keys = state.security().api_keys_of(record.header.tenant);
             !keys.any(|(known, key)| **known == *name && key.created_at < record.header.at)
         })
     }

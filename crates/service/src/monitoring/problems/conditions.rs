@@ -28,20 +28,20 @@ pub(super) fn sees_tenant(caller: &Caller, permission: Permission) -> bool {
 }
 
 /// Whether a task exists, and the caller may read it.
-pub(super) fn sees_task(caller: &Caller, tenant: TenantId, task: TaskId, replica: &ClusterState) -> bool {
-    replica.task(tenant, task).is_some_and(|task| caller.reaches(task))
+pub(super) fn sees_task(caller: &Caller, tenant: TenantId, task: TaskId, state: &ClusterState) -> bool {
+    state.task(tenant, task).is_some_and(|task| caller.reaches(task))
 }
 
 /// One problem for each task whose jobs workers keep handing back.
-fn declined_jobs(caller: &Caller, tenant: TenantId, replica: &ClusterState) -> Vec<Problem> {
+fn declined_jobs(caller: &Caller, tenant: TenantId, state: &ClusterState) -> Vec<Problem> {
     let mut oldest = BTreeMap::new();
-    for open in replica.declined_jobs(tenant).filter_map(|id| replica.execution(id)) {
+    for open in state.declined_jobs(tenant).filter_map(|id| state.execution(id)) {
         oldest.entry(open.task).or_insert(open);
     }
-    oldest.retain(|task, _| sees_task(caller, tenant, *task, replica));
+    oldest.retain(|task, _| sees_task(caller, tenant, *task, state));
 
     let problems = oldest.into_iter().map(|(task, open)| {
-        let name = caller.name_by_id(replica, tenant, task);
+        let name = caller.name_by_id(state, tenant, task);
         let cause = "workers keep handing back its jobs".to_owned();
         let id = open.id.to_string();
         Problem {
@@ -66,22 +66,22 @@ impl ProblemService<'_> {
         let Some(tenant) = tenant else { return };
 
         self.list_alerts(caller, tenant, text, list).await;
-        self.deps.machine.read(|replica| {
-            list.items.extend(declined_jobs(caller, tenant, replica));
+        self.deps.replica.read(|state| {
+            list.items.extend(declined_jobs(caller, tenant, state));
             if sees_tenant(caller, Permission::ManageTokens) {
-                list.items.extend(suspended_keys(tenant, replica, self.now()));
+                list.items.extend(suspended_keys(tenant, state, self.now()));
             }
             if sees_tenant(caller, Permission::Read) {
-                list.items.extend(self.failing_destinations(caller, tenant, replica));
-                list.items.extend(self.high_memory(caller, tenant, replica));
-                list.items.extend(self.silent_shards(tenant, replica));
+                list.items.extend(self.failing_destinations(caller, tenant, state));
+                list.items.extend(self.high_memory(caller, tenant, state));
+                list.items.extend(self.silent_shards(tenant, state));
             }
         });
     }
 
     async fn list_alerts(self, caller: &Caller, tenant: TenantId, text: AlertText, list: &mut Problems) {
-        let rules = self.deps.machine.read(|replica| {
-            let raised = replica.alerts().of(tenant).filter(|(_, rule)| !rule.raised.is_empty());
+        let rules = self.deps.replica.read(|state| {
+            let raised = state.alerts().of(tenant).filter(|(_, rule)| !rule.raised.is_empty());
             Vec::from_iter(raised.map(|(name, rule)| (name.clone(), rule.clone())))
         });
 
@@ -119,9 +119,9 @@ impl ProblemService<'_> {
         }
     }
 
-    fn failing_destinations(self, caller: &Caller, tenant: TenantId, replica: &ClusterState) -> Vec<Problem> {
+    fn failing_destinations(self, caller: &Caller, tenant: TenantId, state: &ClusterState) -> Vec<Problem> {
         let mut problems = Vec::new();
-        for (name, stored) in replica.notifications().of(tenant) {
+        for (name, stored) in state.notifications().of(tenant) {
             let mut add = |key: String, cause: String, since| {
                 problems.push(Problem {
                     remedies: vec![
@@ -134,8 +134,8 @@ impl ProblemService<'_> {
 
             if let Err(error) = self.notification_service().decrypt_channels(caller.tenant(), name, stored) {
                 let subject = Subject::named(IncidentKind::Destination, name.clone());
-                add(name.to_string(), error, self.onset(tenant, subject, replica));
-            } else if let Some(tracker) = replica.notifications().tracker(tenant, name) {
+                add(name.to_string(), error, self.onset(tenant, subject, state));
+            } else if let Some(tracker) = state.notifications().tracker(tenant, name) {
                 for id in tracker.policy().destinations.iter().map(|destination| &destination.id) {
                     if let Some((since, error)) = tracker.outboxes().get(id).and_then(|it| it.failing()) {
                         add(format!("{name} {id}"), format!("{}: {error}", describe_receiver(id)), *since);
@@ -148,10 +148,10 @@ impl ProblemService<'_> {
         problems
     }
 
-    fn high_memory(self, caller: &Caller, tenant: TenantId, replica: &ClusterState) -> Option<Problem> {
-        let pressure = replica.reported_pressure(tenant)?;
+    fn high_memory(self, caller: &Caller, tenant: TenantId, state: &ClusterState) -> Option<Problem> {
+        let pressure = state.reported_pressure(tenant)?;
         let subject = Subject::named(IncidentKind::Memory(Since), caller.tenant().into());
-        let since = self.onset(tenant, subject, replica);
+        let since = self.onset(tenant, subject, state);
         let cause = format!("{pressure} of memory");
         Some(Problem {
             remedies: vec![Remedy::of("see what holds the memory", &["quota", "memory"])],
@@ -159,10 +159,9 @@ impl ProblemService<'_> {
         })
     }
 
-    fn silent_shards(self, tenant: TenantId, replica: &ClusterState) -> Vec<Problem> {
-        let problems = replica.unconfirmed_shards().iter().map(|shard| {
-            let since =
-                self.onset(tenant, Subject::named(IncidentKind::Shard(Since), shard.clone()), replica);
+    fn silent_shards(self, tenant: TenantId, state: &ClusterState) -> Vec<Problem> {
+        let problems = state.unconfirmed_shards().iter().map(|shard| {
+            let since = self.onset(tenant, Subject::named(IncidentKind::Shard(Since), shard.clone()), state);
             let cause = "the shard has not responded since this cluster started".to_owned();
             Problem {
                 remedies: vec![Remedy::of("see what that means", &["cluster", "status"])],

@@ -60,9 +60,9 @@ impl<'a> ProblemService<'a> {
     #[boxed('a)]
     pub async fn problem_counts(self) -> Result<ProblemCounts, ServiceError> {
         self.await_history(Consistency::Local).await?;
-        let tenants: BTreeSet<_> = self.deps.machine.read(|replica| {
-            let numbers = (0..).map(TenantId).take(replica.tenants().len());
-            numbers.filter_map(|tenant| replica.tenant_name(tenant).cloned()).collect()
+        let tenants: BTreeSet<_> = self.deps.replica.read(|state| {
+            let numbers = (0..).map(TenantId).take(state.tenants().len());
+            numbers.filter_map(|tenant| state.tenant_name(tenant).cloned()).collect()
         });
 
         let mut counts = ProblemCounts::default();

@@ -104,13 +104,13 @@ impl ProblemService<'_> {
         }
 
         let Some(tenant) = tenant else { return };
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             if sees_tenant(caller, Permission::ManageTokens) {
-                let keys = replica.security().api_keys_of(tenant);
+                let keys = state.security().api_keys_of(tenant);
                 list.items.extend(keys.filter_map(|(_, stored)| ending_key(stored, now)));
             }
             if is_reader {
-                let calendars = replica.calendars();
+                let calendars = state.calendars();
                 let used = calendars.of(tenant).filter(|(name, _)| calendars.users(tenant, name) > 0);
                 list.items.extend(used.filter_map(|(name, stored)| ending_calendar(name, stored, now)));
             }

@@ -20,22 +20,22 @@ use crate::context::caller::Caller;
 /// The tenant's agents, and the nodes that are hosts, each with its owner.
 fn hosts_of(
     tenant: TenantId,
-    replica: &ClusterState,
+    state: &ClusterState,
 ) -> impl Iterator<Item = (TenantId, &Arc<str>, &Arc<Agent>)> {
     let own = (tenant != TenantId::CLUSTER).then_some(tenant);
-    let of_owner = move |owner| replica.agents().of(owner).map(move |(name, agent)| (owner, name, agent));
+    let of_owner = move |owner| state.agents().of(owner).map(move |(name, agent)| (owner, name, agent));
     own.into_iter().chain([TenantId::CLUSTER]).flat_map(of_owner)
 }
 
 /// The hosts that a task is bound to or selects.
-pub(crate) fn hosts_of_task(task: &Task, replica: &ClusterState) -> Vec<Arc<str>> {
+pub(crate) fn hosts_of_task(task: &Task, state: &ClusterState) -> Vec<Arc<str>> {
     let selector = match task.rules.requirement.host() {
         Some(needs) if let Some(name) = needs.bound_to() => return vec![name.clone()],
         Some(needs) => needs.selector.clone(),
         // A run itself needs no host.
         None => task.definition.open_definition().ok().and_then(|it| it.hosts).map(|hosts| hosts.selector),
     };
-    selector.map(|selector| replica.hosts_matching(task.tenant, &selector)).unwrap_or_default()
+    selector.map(|selector| state.hosts_matching(task.tenant, &selector)).unwrap_or_default()
 }
 
 fn host_problem(state: &str, name: &Arc<str>, cause: String, since: Timestamp) -> Problem {
@@ -60,16 +60,16 @@ fn offline(name: &Arc<str>, is_drained: bool, since: Timestamp) -> Problem {
 }
 
 /// One problem for each task that has a bound attempt out of contact.
-fn unreachable_attempts(caller: &Caller, tenant: TenantId, replica: &ClusterState) -> Vec<Problem> {
+fn unreachable_attempts(caller: &Caller, tenant: TenantId, state: &ClusterState) -> Vec<Problem> {
     let mut problems = BTreeMap::new();
-    for (_, host, agent) in hosts_of(tenant, replica) {
+    for (_, host, agent) in hosts_of(tenant, state) {
         let silent = agent.held.iter().filter(|(_, held)| held.is_unreachable);
-        for open in silent.filter_map(|(id, _)| replica.execution(*id)) {
-            if open.tenant != tenant || !sees_task(caller, tenant, open.task, replica) {
+        for open in silent.filter_map(|(id, _)| state.execution(*id)) {
+            if open.tenant != tenant || !sees_task(caller, tenant, open.task, state) {
                 continue;
             }
             let first = || {
-                let name = caller.name_by_id(replica, tenant, open.task);
+                let name = caller.name_by_id(state, tenant, open.task);
                 let cause = format!("its attempt on `{host}` is out of contact, and may still be running");
                 let since = open.grant().map_or(agent.changed_at, |grant| grant.since.max(agent.changed_at));
                 let cancel = ["execution", "cancel", &open.id.to_string(), "--force"];
@@ -111,14 +111,14 @@ impl ProblemService<'_> {
     pub(super) fn list_hosts(self, caller: &Caller, tenant: Option<TenantId>, list: &mut Problems) {
         let members = self.deps.cluster.members();
         let mut causes = Vec::new();
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             if let Some(tenant) = tenant {
-                list.items.extend(unreachable_attempts(caller, tenant, replica));
+                list.items.extend(unreachable_attempts(caller, tenant, state));
             }
             if sees_tenant(caller, Permission::ReadAgents) {
                 let tenant = tenant.unwrap_or(TenantId::CLUSTER);
-                causes = self.faulty_hosts(tenant, replica);
-                for problem in self.offline_nodes(tenant, &members, replica) {
+                causes = self.faulty_hosts(tenant, state);
+                for problem in self.offline_nodes(tenant, &members, state) {
                     // A node that is a host may be listed already.
                     if causes.iter().all(|known| known.key != problem.key) {
                         causes.push(problem);
@@ -131,16 +131,16 @@ impl ProblemService<'_> {
         list.items.append(&mut causes);
     }
 
-    fn faulty_hosts(self, tenant: TenantId, replica: &ClusterState) -> Vec<Problem> {
+    fn faulty_hosts(self, tenant: TenantId, state: &ClusterState) -> Vec<Problem> {
         let mut problems = Vec::new();
-        for (owner, name, agent) in hosts_of(tenant, replica).filter(|(.., agent)| !agent.is_revoked) {
+        for (owner, name, agent) in hosts_of(tenant, state).filter(|(.., agent)| !agent.is_revoked) {
             if !agent.is_online {
-                let is_drained_node = || replica.drained().iter().any(|node| node_host(*node) == *name);
+                let is_drained_node = || state.drained().iter().any(|node| node_host(*node) == *name);
                 problems.push(offline(name, agent.is_drained || is_drained_node(), agent.changed_at));
             }
 
-            let Some(instances) = replica.instances(&(owner, name.clone())) else { continue };
-            let onset = |kind| self.onset(tenant, Subject::named(kind, name.clone()), replica);
+            let Some(instances) = state.instances(&(owner, name.clone())) else { continue };
+            let onset = |kind| self.onset(tenant, Subject::named(kind, name.clone()), state);
             if let Some(obstacle) = instances.obstacle() {
                 let cause = format!("it cannot start work: {obstacle}");
                 let mut problem = host_problem("blocked", name, cause, onset(IncidentKind::Blocked(Since)));
@@ -158,7 +158,7 @@ impl ProblemService<'_> {
     }
 
     /// A node loses its lease in every restart, so it counts as offline only after a while.
-    fn offline_nodes(self, tenant: TenantId, members: &[NodeId], replica: &ClusterState) -> Vec<Problem> {
+    fn offline_nodes(self, tenant: TenantId, members: &[NodeId], state: &ClusterState) -> Vec<Problem> {
         // The only member of a cluster is the node that responds.
         if members.len() < 2 {
             return Vec::new();
@@ -168,14 +168,14 @@ impl ProblemService<'_> {
         for &node in members {
             let name = node_host(node);
             let subject = Subject::named(IncidentKind::Agent(Since), name.clone());
-            if replica.has_node_lease(node) {
+            if state.has_node_lease(node) {
                 self.onsets.end(tenant, subject);
                 continue;
             }
-            let is_reported = opened_at(tenant, &subject, replica).is_some();
-            let since = self.onset(tenant, subject, replica);
+            let is_reported = opened_at(tenant, &subject, state).is_some();
+            let since = self.onset(tenant, subject, state);
             if is_reported || self.now().since(since) >= NODE_OFFLINE_AFTER {
-                problems.push(offline(&name, replica.drained().contains(&node), since));
+                problems.push(offline(&name, state.drained().contains(&node), since));
             }
         }
         problems

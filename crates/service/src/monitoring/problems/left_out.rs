@@ -17,8 +17,8 @@ use crate::context::wording::listed;
 const NAMED_HOSTS_MAX: usize = 10;
 
 /// The places that the task still has, each with its hosts. Nobody can make up for any other.
-fn current_places(task: &Task, replica: &ClusterState) -> BTreeMap<Place, Vec<Arc<str>>> {
-    let matching = |selector: &HostSelector| replica.hosts_matching(task.tenant, selector);
+fn current_places(task: &Task, state: &ClusterState) -> BTreeMap<Place, Vec<Arc<str>>> {
+    let matching = |selector: &HostSelector| state.hosts_matching(task.tenant, selector);
     let mut places = BTreeMap::new();
     if !task.rules.is_workflow() {
         return places;
@@ -38,9 +38,9 @@ pub(super) fn problem(
     caller: &Caller,
     task: &Task,
     mut places: BTreeMap<Place, LeftOut>,
-    replica: &ClusterState,
+    state: &ClusterState,
 ) -> Option<Problem> {
-    let current = current_places(task, replica);
+    let current = current_places(task, state);
     places.retain(|place, _| current.contains_key(place));
     let since = places.values().map(|left_out| left_out.since).min()?;
     let run = places.values().max_by_key(|left_out| left_out.at)?.run;
@@ -59,7 +59,7 @@ pub(super) fn problem(
     }
     let remedy = Remedy::of("run what was left out", &arguments);
 
-    let name = caller.name_by_id(replica, task.tenant, task.id);
+    let name = caller.name_by_id(state, task.tenant, task.id);
     Some(Problem {
         remedies: vec![remedy],
         hosts: hosts.into_iter().collect(),

@@ -46,16 +46,16 @@ impl Onsets {
 }
 
 /// When the first of a tenant's incidents about a subject opened.
-pub(super) fn opened_at(tenant: TenantId, subject: &Subject, replica: &ClusterState) -> Option<Timestamp> {
-    let notifications = replica.notifications();
+pub(super) fn opened_at(tenant: TenantId, subject: &Subject, state: &ClusterState) -> Option<Timestamp> {
+    let notifications = state.notifications();
     let trackers = notifications.of(tenant).filter_map(|(name, _)| notifications.tracker(tenant, name));
     trackers.filter_map(|tracker| tracker.incidents().get(subject)).map(|incident| incident.since).min()
 }
 
 impl ProblemService<'_> {
     /// Since when a condition that holds now has held.
-    pub(super) fn onset(self, tenant: TenantId, subject: Subject, replica: &ClusterState) -> Timestamp {
-        let opened_at = opened_at(tenant, &subject, replica);
+    pub(super) fn onset(self, tenant: TenantId, subject: Subject, state: &ClusterState) -> Timestamp {
+        let opened_at = opened_at(tenant, &subject, state);
         let first_seen = self.onsets.note(tenant, subject, self.now());
         opened_at.map_or(first_seen, |at| at.min(first_seen))
     }

@@ -90,8 +90,7 @@ impl ProblemService<'_> {
     fn source_of(self, caller: &Caller, task: TaskId) -> Option<(String, Source)> {
         let task = self.find_task(caller.tenant(), task).filter(|task| caller.reaches(task))?;
         let definition = task.definition.open_definition().ok()?;
-        let is_monitor =
-            self.deps.machine.read(|replica| replica.monitors().get(task.tenant, task.id).is_some());
+        let is_monitor = self.deps.replica.read(|state| state.monitors().get(task.tenant, task.id).is_some());
         let source = match task.rules.chained() {
             _ if is_monitor => Source::Pings,
             Some(_) if definition.joins_by_date() => Source::JoinByDate,

@@ -9,17 +9,17 @@ use escapement_domain::tenants::security::Suspension;
 use super::{Problem, ProblemKind, Remedy};
 
 /// The suspended keys of a tenant. An expired key would not work anyway.
-pub(super) fn suspended_keys(tenant: TenantId, replica: &ClusterState, now: Timestamp) -> Vec<Problem> {
+pub(super) fn suspended_keys(tenant: TenantId, state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     let mut problems = Vec::new();
-    for (_, stored) in replica.security().api_keys_of(tenant) {
+    for (_, stored) in state.security().api_keys_of(tenant) {
         if !stored.suspensions.is_empty() && stored.key.expires_at.is_none_or(|end| now < end) {
-            problems.push(suspended_key(tenant, replica, stored));
+            problems.push(suspended_key(tenant, state, stored));
         }
     }
     problems
 }
 
-fn suspended_key(tenant: TenantId, replica: &ClusterState, stored: &StoredApiKey) -> Problem {
+fn suspended_key(tenant: TenantId, state: &ClusterState, stored: &StoredApiKey) -> Problem {
     let name = &stored.key.name;
     let confirm = Remedy::of("let it work again with the same secret", &["token", "confirm", name]);
     let rotate = Remedy::of("give it a new secret", &["token", "rotate", name]);
@@ -29,13 +29,13 @@ fn suspended_key(tenant: TenantId, replica: &ClusterState, stored: &StoredApiKey
     let (cause, since, remedies) = match stored.suspensions.iter().find_map(Suspension::user) {
         Some(user) => (
             format!("the API key does not work, because {user} has its secret and is disabled"),
-            replica.security().disabled_users_of(tenant).find(|it| it.0 == user).map(|it| it.1.disabled_at),
+            state.security().disabled_users_of(tenant).find(|it| it.0 == user).map(|it| it.1.disabled_at),
             vec![rotate, revoke, confirm],
         ),
         // The cluster was restored later than the tenant if that was in transit.
         None => (
             "the API key does not work, because it was restored or imported and is not confirmed".to_owned(),
-            replica.restored_at(tenant).max(replica.restored_at(TenantId::CLUSTER)),
+            state.restored_at(tenant).max(state.restored_at(TenantId::CLUSTER)),
             vec![confirm, rotate, revoke],
         ),
     };

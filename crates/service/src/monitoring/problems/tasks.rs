@@ -55,8 +55,8 @@ fn was_dropped(task: TaskId, last: LastExecution, now: Timestamp) -> bool {
 }
 
 impl TaskScan {
-    fn add(&mut self, task: &Task, caller: &Caller, replica: &ClusterState, health: &Health, now: Timestamp) {
-        let has_disabled_owner = replica.security().is_disabled(task.tenant, &task.owner);
+    fn add(&mut self, task: &Task, caller: &Caller, state: &ClusterState, health: &Health, now: Timestamp) {
+        let has_disabled_owner = state.security().is_disabled(task.tenant, &task.owner);
         if has_disabled_owner && task.phase() == Phase::Active {
             self.orphans.entry(task.owner.clone()).or_default().push(task.id);
         }
@@ -74,22 +74,22 @@ impl TaskScan {
             || health.tasks.contains_key(&task.id)
             || health.left_out.contains_key(&task.id);
         if is_suspect {
-            let name = caller.name_by_id(replica, task.tenant, task.id);
+            let name = caller.name_by_id(state, task.tenant, task.id);
             let has_failed = task.failures > 0;
             let suspect = Suspect { name, has_failed, last, automatic_pause, has_disabled_owner };
             self.suspects.insert(task.id, suspect);
         }
     }
 
-    fn can_run(&mut self, tenant: TenantId, id: TaskId, replica: &ClusterState) -> bool {
+    fn can_run(&mut self, tenant: TenantId, id: TaskId, state: &ClusterState) -> bool {
         if let Some(known) = self.can_run.get(&id) {
             return *known;
         }
-        let Some(task) = replica.task(tenant, id) else { return false };
+        let Some(task) = state.task(tenant, id) else { return false };
 
         let mut predecessors = task.rules.chained().into_iter().flat_map(|after| &after.tasks);
-        let can_run = replica.open_executions_of(task).next().is_some()
-            || task.phase() != Phase::Finished && predecessors.all(|it| self.can_run(tenant, *it, replica));
+        let can_run = state.open_executions_of(task).next().is_some()
+            || task.phase() != Phase::Finished && predecessors.all(|it| self.can_run(tenant, *it, state));
         self.can_run.insert(id, can_run);
         can_run
     }
@@ -100,14 +100,14 @@ impl TaskScan {
         &mut self,
         task: &Task,
         caller: &Caller,
-        replica: &ClusterState,
+        state: &ClusterState,
     ) -> Option<(String, Timestamp)> {
         let after = task.rules.chained().filter(|after| after.tasks.len() > 1)?;
         if task.phase() != Phase::Active {
             return None;
         }
-        let ended = after.tasks.iter().filter(|id| !self.can_run(task.tenant, **id, replica));
-        let ended = Vec::from_iter(ended.filter_map(|id| replica.task(task.tenant, *id)));
+        let ended = after.tasks.iter().filter(|id| !self.can_run(task.tenant, **id, state));
+        let ended = Vec::from_iter(ended.filter_map(|id| state.task(task.tenant, *id)));
         if ended.len() == after.tasks.len() {
             return None;
         }
@@ -121,10 +121,10 @@ impl TaskScan {
         Some((format!("{predecessor} will not run again"), end_of(first).max(task.updated_at)))
     }
 
-    fn dead_join(&mut self, task: &Task, caller: &Caller, replica: &ClusterState) -> Option<Problem> {
-        let (obstacle, since) = self.join_obstacle(task, caller, replica)?;
+    fn dead_join(&mut self, task: &Task, caller: &Caller, state: &ClusterState) -> Option<Problem> {
+        let (obstacle, since) = self.join_obstacle(task, caller, state)?;
         let cause = format!("it can no longer run, because {obstacle}");
-        let name = caller.name_by_id(replica, task.tenant, task.id);
+        let name = caller.name_by_id(state, task.tenant, task.id);
         let remedies = vec![
             Remedy::of("change its predecessors", &["task", "edit", &name]),
             Remedy::of("stop expecting it", &["task", "pause", &name]),
@@ -138,11 +138,11 @@ fn disabled_owner(
     owner: &Arc<str>,
     tasks: Vec<TaskId>,
     tenant: TenantId,
-    replica: &ClusterState,
+    state: &ClusterState,
 ) -> Problem {
-    let disabled = replica.security().disabled_users_of(tenant).find(|(subject, _)| *subject == owner);
-    let since = disabled.map_or(replica.logged(), |(_, user)| user.disabled_at);
-    let subject = listed(tasks.iter().map(|task| caller.name_by_id(replica, tenant, *task)), NAMES_SHOWN_MAX);
+    let disabled = state.security().disabled_users_of(tenant).find(|(subject, _)| *subject == owner);
+    let since = disabled.map_or(state.logged(), |(_, user)| user.disabled_at);
+    let subject = listed(tasks.iter().map(|task| caller.name_by_id(state, tenant, *task)), NAMES_SHOWN_MAX);
     let cause = format!("nothing starts, because the owner `{owner}` is disabled or revoked");
     Problem {
         remedies: vec![Remedy::of("choose another owner", &["user", "transfer", owner, "--to", "OWNER"])],
@@ -169,12 +169,12 @@ impl ProblemService<'_> {
     /// Why an active task that the caller has already read cannot run; `None` if it can.
     #[must_use]
     pub fn why_task_cannot_run(self, caller: &Caller, id: TaskId) -> Option<String> {
-        self.deps.machine.read(|replica| {
-            let task = replica.task(replica.tenant_number(caller.tenant())?, id)?;
-            if task.phase() == Phase::Active && replica.security().is_disabled(task.tenant, &task.owner) {
+        self.deps.replica.read(|state| {
+            let task = state.task(state.tenant_number(caller.tenant())?, id)?;
+            if task.phase() == Phase::Active && state.security().is_disabled(task.tenant, &task.owner) {
                 return Some(format!("its owner `{}` is disabled or revoked", task.owner));
             }
-            TaskScan::default().join_obstacle(task, caller, replica).map(|(obstacle, _)| obstacle)
+            TaskScan::default().join_obstacle(task, caller, state).map(|(obstacle, _)| obstacle)
         })
     }
 
@@ -195,10 +195,10 @@ impl ProblemService<'_> {
             }
         }
         let scan = self.scan_tasks(caller, tenant, &health, list).await;
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             let orphans = scan.orphans.into_iter();
             list.items
-                .extend(orphans.map(|(owner, tasks)| disabled_owner(caller, &owner, tasks, tenant, replica)));
+                .extend(orphans.map(|(owner, tasks)| disabled_owner(caller, &owner, tasks, tenant, state)));
         });
 
         for (task, suspect) in scan.suspects {
@@ -247,9 +247,9 @@ impl ProblemService<'_> {
                 });
                 places.retain(|_, left_out| runs.contains(&left_out.run));
                 list.items.extend(
-                    self.deps.machine.read(|replica| {
-                        left_out::problem(caller, replica.task(tenant, task)?, places, replica)
-                    }),
+                    self.deps
+                        .replica
+                        .read(|state| left_out::problem(caller, state.task(tenant, task)?, places, state)),
                 );
             }
 
@@ -273,12 +273,12 @@ impl ProblemService<'_> {
         let mut scan = TaskScan::default();
         let mut after = None;
         loop {
-            after = self.deps.machine.read(|replica| {
+            after = self.deps.replica.read(|state| {
                 let mut last = None;
-                for task in replica.tasks_of(tenant, after).take(TASKS_PER_TURN) {
+                for task in state.tasks_of(tenant, after).take(TASKS_PER_TURN) {
                     if !caller.is_limited() || caller.reaches(task) {
-                        scan.add(task, caller, replica, health, now);
-                        list.items.extend(scan.dead_join(task, caller, replica));
+                        scan.add(task, caller, state, health, now);
+                        list.items.extend(scan.dead_join(task, caller, state));
                     }
                     last = Some(task.id);
                 }
@@ -387,8 +387,8 @@ impl ProblemService<'_> {
 
     /// The hosts of a task that has found none. If all are still unavailable, its problem is their effect.
     fn hosts_of(self, tenant: TenantId, task: TaskId) -> Vec<Arc<str>> {
-        let read = |replica: &ClusterState| Some(hosts_of_task(replica.task(tenant, task)?, replica));
-        self.deps.machine.read(read).unwrap_or_default()
+        let read = |state: &ClusterState| Some(hosts_of_task(state.task(tenant, task)?, state));
+        self.deps.replica.read(read).unwrap_or_default()
     }
 
     /// Whether a regular run for an instant or a later one has succeeded. The ledger does not know the manual ones.

@@ -109,8 +109,8 @@ impl Scene {
     fn open_run(&self, task: TaskId) -> ExecutionId {
         let first = self
             .node
-            .machine
-            .read(|replica| replica.executions().values().find(|open| open.task == task).map(|open| open.id));
+            .replica
+            .read(|state| state.executions().values().find(|open| open.task == task).map(|open| open.id));
         first.expect("it is open")
     }
 
@@ -146,7 +146,7 @@ impl Scene {
     fn succeed_on(&self, host: &str) {
         let tenant = self.node.service.tenant_number("acme").expect("it exists");
         let agent = (tenant, host.into());
-        let open = self.node.machine.read(|replica| replica.attempts_of(&agent).next().cloned());
+        let open = self.node.replica.read(|state| state.attempts_of(&agent).next().cloned());
         let open = open.expect("it holds an attempt");
         let grant = open.grant().expect("running");
 

@@ -62,29 +62,28 @@ struct WaitSurvey {
     omits_runs: bool,
 }
 
-fn candidate_hosts(open: &Execution, replica: &ClusterState) -> Vec<Arc<str>> {
+fn candidate_hosts(open: &Execution, state: &ClusterState) -> Vec<Arc<str>> {
     let Some(needs) = open.rules.requirement.host() else { return Vec::new() };
     match (needs.workspace_host().or(needs.bound_to()), &needs.selector) {
         (Some(host), _) => vec![host.clone()],
-        (None, Some(selector)) => replica.hosts_matching(open.tenant, selector),
+        (None, Some(selector)) => state.hosts_matching(open.tenant, selector),
         (None, None) => Vec::new(),
     }
 }
 
 impl WaitSurvey {
     /// Returns the number of executions that it has inspected.
-    fn inspect(&mut self, task: &Task, caller: &Caller, replica: &ClusterState, now: Timestamp) -> usize {
+    fn inspect(&mut self, task: &Task, caller: &Caller, state: &ClusterState, now: Timestamp) -> usize {
         let with_steps = |id: &ExecutionId| {
-            std::iter::once(*id)
-                .chain(replica.workflow_run(*id).into_iter().flat_map(WorkflowRun::open_steps))
+            std::iter::once(*id).chain(state.workflow_run(*id).into_iter().flat_map(WorkflowRun::open_steps))
         };
-        let mut ids = replica.open_executions_of(task).flat_map(with_steps);
+        let mut ids = state.open_executions_of(task).flat_map(with_steps);
 
         let mut inspected = 0;
-        for open in ids.by_ref().take(EXECUTIONS_PER_TASK_MAX).filter_map(|id| replica.execution(id)) {
-            self.check_deadline(open, caller, replica, now);
+        for open in ids.by_ref().take(EXECUTIONS_PER_TASK_MAX).filter_map(|id| state.execution(id)) {
+            self.check_deadline(open, caller, state, now);
             if is_waiting_long(open, now) {
-                self.add(open, caller, replica);
+                self.add(open, caller, state);
             }
             inspected += 1;
         }
@@ -92,10 +91,10 @@ impl WaitSurvey {
         inspected
     }
 
-    fn check_deadline(&mut self, open: &Execution, caller: &Caller, replica: &ClusterState, now: Timestamp) {
+    fn check_deadline(&mut self, open: &Execution, caller: &Caller, state: &ClusterState, now: Timestamp) {
         if !self.overdue.contains_key(&open.task)
-            && let Some(deadline) = replica.endangered_deadline(open, now)
-            && sees_task(caller, open.tenant, open.task, replica)
+            && let Some(deadline) = state.endangered_deadline(open, now)
+            && sees_task(caller, open.tenant, open.task, state)
         {
             let (cause, since) = match deadline < now {
                 true => (Standing::OVERDUE.to_owned(), deadline),
@@ -103,7 +102,7 @@ impl WaitSurvey {
                     (format!("it is not expected to succeed by its deadline, {deadline}"), open.fired_at)
                 }
             };
-            let name = caller.name_by_id(replica, open.tenant, open.task);
+            let name = caller.name_by_id(state, open.tenant, open.task);
             let problem = Problem {
                 remedies: vec![Remedy::of("see where the time goes", &["why", &open.id.to_string()])],
                 execution: Some(open.id),
@@ -113,13 +112,13 @@ impl WaitSurvey {
         }
     }
 
-    fn add(&mut self, open: &Execution, caller: &Caller, replica: &ClusterState) {
+    fn add(&mut self, open: &Execution, caller: &Caller, state: &ClusterState) {
         let run = if open.id.is_step() { open.run() } else { open.id };
-        let is_blocked = || blocked_step(run, replica).is_some();
+        let is_blocked = || blocked_step(run, state).is_some();
         if open.id.is_step() && !*self.blocked_runs.entry(run).or_insert_with(is_blocked) {
             return;
         }
-        let Some(obstacle) = self.obstacle_of(open, caller, replica) else { return };
+        let Some(obstacle) = self.obstacle_of(open, caller, state) else { return };
 
         let waiting = self.waiting.get_mut(&obstacle).expect("an obstacle is listed when it is found");
         waiting.oldest = waiting.oldest.min((open.queued_at, run));
@@ -131,7 +130,7 @@ impl WaitSurvey {
         &mut self,
         open: &Execution,
         caller: &Caller,
-        replica: &ClusterState,
+        state: &ClusterState,
     ) -> Option<Arc<Obstacle>> {
         let step = open.binding.as_ref().and_then(|binding| binding.step.clone());
         let work = (open.task, step, open.host().cloned(), open.stage == Stage::Held);
@@ -144,9 +143,9 @@ impl WaitSurvey {
         }
 
         // A monitor waits for a ping, and not for a worker.
-        let is_listed = sees_task(caller, open.tenant, open.task, replica)
-            && replica.monitors().get(open.tenant, open.task).is_none();
-        let wait = if is_listed { unchosen_wait(open, replica) } else { None };
+        let is_listed = sees_task(caller, open.tenant, open.task, state)
+            && state.monitors().get(open.tenant, open.task).is_none();
+        let wait = if is_listed { unchosen_wait(open, state) } else { None };
         if is_listed && wait.is_none() {
             self.chosen.insert(open.task);
         }
@@ -162,7 +161,7 @@ impl WaitSurvey {
                 hosts: BTreeSet::new(),
             });
             if reason == "host_offline" {
-                waiting.hosts.extend(candidate_hosts(open, replica));
+                waiting.hosts.extend(candidate_hosts(open, state));
             }
             obstacle
         });
@@ -204,9 +203,9 @@ fn problem(
     waiting: Waiting,
     omits_runs: bool,
     tenant: TenantId,
-    replica: &ClusterState,
+    state: &ClusterState,
 ) -> Problem {
-    let names = waiting.tasks.iter().map(|task| caller.name_by_id(replica, tenant, *task));
+    let names = waiting.tasks.iter().map(|task| caller.name_by_id(state, tenant, *task));
     let subject = listed(names, NAMES_SHOWN_MAX);
     let cause = match waiting.runs.len() {
         1 => waiting.explanation,
@@ -244,10 +243,10 @@ impl ProblemService<'_> {
         // The open executions of all tenants share one map, so those of this tenant are found through its tasks.
         let mut after = None;
         loop {
-            after = self.deps.machine.read(|replica| {
+            after = self.deps.replica.read(|state| {
                 let mut inspected = 0;
-                for task in replica.tasks_of(tenant, after) {
-                    inspected += 1 + survey.inspect(task, caller, replica, now);
+                for task in state.tasks_of(tenant, after) {
+                    inspected += 1 + survey.inspect(task, caller, state, now);
                     if inspected >= ITEMS_PER_TURN {
                         return Some(task.id);
                     }
@@ -263,10 +262,10 @@ impl ProblemService<'_> {
         survey.merge_turns();
         list.is_partial |= survey.is_partial;
         list.items.extend(survey.overdue.into_values());
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             let all = survey.waiting.into_iter();
             list.items.extend(all.map(|(obstacle, waiting)| {
-                problem(caller, &obstacle, waiting, survey.omits_runs, tenant, replica)
+                problem(caller, &obstacle, waiting, survey.omits_runs, tenant, state)
             }));
         });
     }

@@ -52,7 +52,7 @@ impl AttemptFileService<'_> {
         // This node may have been down during an upload.
         let mut after: Option<TaskId> = None;
         loop {
-            let page: Vec<_> = self.deps.machine.read(|state| {
+            let page: Vec<_> = self.deps.replica.read(|state| {
                 state
                     .tasks_of(tenant, after)
                     .take(PAGE_ITEMS)

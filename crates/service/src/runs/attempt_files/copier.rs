@@ -152,7 +152,7 @@ impl<'a> AttemptFileService<'a> {
         retention: FileRetention,
     ) -> Result<(), String> {
         let is_running =
-            |id| self.deps.machine.read(|it| it.execution(id).is_some_and(|open| open.grant().is_some()));
+            |id| self.deps.replica.read(|it| it.execution(id).is_some_and(|open| open.grant().is_some()));
         // After a move, an agent's output is stored under another id.
         let uploaded = |id, tenant| OutputOrigin::Uploaded.stored_id(tenant, id);
         let ended =
@@ -250,12 +250,12 @@ impl<'a> AttemptFileService<'a> {
         cursor: SweepCursor,
     ) -> Result<(u64, Option<SweepCursor>), String> {
         let tenant = TenantId(cursor.tenant);
-        let Some(name) = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()) else {
+        let Some(name) = self.deps.replica.read(|state| state.tenant_name(tenant).cloned()) else {
             return Ok((0, None));
         };
         let next_tenant = SweepCursor { tenant: cursor.tenant + 1, before: None };
         // What a move has left behind is about to be erased.
-        if original_of(&name).is_some() && !self.deps.machine.read(|replica| replica.is_moving(tenant)) {
+        if original_of(&name).is_some() && !self.deps.replica.read(|state| state.is_moving(tenant)) {
             return Ok((0, Some(next_tenant)));
         }
 

@@ -108,7 +108,7 @@ impl<'a> CopyCheck<'a> {
     fn is_kept(&self, attempt: &AttemptRow, keep: Span) -> bool {
         let ended_at = attempt.finished_at.unwrap_or(attempt.started_at);
         self.service.now().since(ended_at) < keep
-            || self.service.deps.machine.read(|replica| !replica.legal_holds().is_empty())
+            || self.service.deps.replica.read(|state| !state.legal_holds().is_empty())
     }
 
     fn add_files(&self, row: &ExecutionRow, attempt: &AttemptRow, files: &mut Vec<File>) {
@@ -141,7 +141,7 @@ impl<'a> CopyCheck<'a> {
     fn is_in_open_run(&self, row: &ExecutionRow) -> bool {
         let deps = &self.service.deps;
         let run = row.outermost_run(|id| deps.read_models.execution(row.tenant, id));
-        run.is_ok_and(|run| deps.machine.read(|replica| replica.execution(run).is_some()))
+        run.is_ok_and(|run| deps.replica.read(|state| state.execution(run).is_some()))
     }
 
     async fn check_files(&mut self, files: &[File]) -> Result<(), String> {
@@ -207,7 +207,7 @@ impl<'a> CopyCheck<'a> {
     /// Prefers the file's first node, whose damage is then repaired in place, and avoids drained nodes.
     fn target_of(&self, file: File, source: NodeId, failures: &BTreeMap<NodeId, String>) -> Option<NodeId> {
         let drained: BTreeSet<NodeId> =
-            self.service.deps.machine.read(|replica| replica.drained().iter().copied().collect());
+            self.service.deps.replica.read(|state| state.drained().iter().copied().collect());
         let rank = |node: &NodeId| {
             let is_home = file.home.is_some_and(|(home, _)| home == *node);
             let seed = [&file.key.execution.0.to_be_bytes()[..], &node.0.to_be_bytes()].concat();

@@ -73,14 +73,12 @@ pub(crate) fn uploads_output(worker: &AttemptWorker) -> bool {
 impl AttemptFileService<'_> {
     /// Whether another cluster granted the attempt with this fencing token, or the original of a restored one did.
     pub(crate) fn is_moved_attempt(self, tenant: TenantId, token: u64) -> bool {
-        self.deps.machine.read(|replica| replica.is_inherited_token(tenant, token))
+        self.deps.replica.read(|state| state.is_inherited_token(tenant, token))
     }
 
     /// Whether the tenant that had this number was handed over.
     pub(crate) fn has_departed(self, tenant: TenantId) -> bool {
-        self.deps
-            .machine
-            .read(|replica| replica.tenant_name(tenant).is_some_and(|it| original_of(it).is_some()))
+        self.deps.replica.read(|state| state.tenant_name(tenant).is_some_and(|it| original_of(it).is_some()))
     }
 
     /// The ID under which this cluster stores the output that an agent or worker uploads.

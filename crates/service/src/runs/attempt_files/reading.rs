@@ -263,9 +263,9 @@ impl AttemptFileService<'_> {
     }
 
     fn source_of_files(self, tenant: TenantId) -> Option<Source> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_name(tenant)?.clone();
-            let Place::Arrived(shard) = replica.place(&tenant) else { return None };
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_name(tenant)?.clone();
+            let Place::Arrived(shard) = state.place(&tenant) else { return None };
             Some(Source { shard: shard.clone(), tenant })
         })
     }
@@ -301,10 +301,10 @@ impl AttemptFileService<'_> {
     /// The number that a tenant had here before it moved to `target`.
     async fn departed_number(self, target: &str, tenant: &str) -> Result<TenantId, LinkError> {
         self.await_history(Consistency::Linearizable).await?;
-        let number = self.deps.machine.read(|replica| match replica.place(tenant) {
+        let number = self.deps.replica.read(|state| match state.place(tenant) {
             Place::HandedOver(Departure { to, number, .. }) if **to == *target => Some(*number),
             // The requesting node may not know yet that the move has ended.
-            Place::Elsewhere(to) if **to == *target => replica.copies_of(tenant).last(),
+            Place::Elsewhere(to) if **to == *target => state.copies_of(tenant).last(),
             _ => None,
         });
         number.ok_or_else(|| LinkError::Rejected(format!("the tenant did not move to shard `{target}`")))

@@ -27,8 +27,8 @@ pub(crate) struct IncomingFiles(Mutex<BTreeMap<TenantId, Arc<tokio::sync::Mutex<
 
 impl IncomingFiles {
     /// Discards the unfinished files of moves that have ended.
-    pub(crate) fn forget_ended(&self, machine: &LocalReplica) {
-        self.0.lock().retain(|tenant, _| machine.read(|replica| replica.is_moving(*tenant)));
+    pub(crate) fn forget_ended(&self, replica: &LocalReplica) {
+        self.0.lock().retain(|tenant, _| replica.read(|state| state.is_moving(*tenant)));
     }
 }
 
@@ -113,10 +113,10 @@ impl AttemptFileService<'_> {
         pieces: Vec<Piece>,
     ) -> Result<Vec<String>, LinkError> {
         self.barrier().await?;
-        let number = self.deps.machine.read(|replica| match replica.place(tenant) {
-            _ if replica.epoch(tenant) != epoch => None,
+        let number = self.deps.replica.read(|state| match state.place(tenant) {
+            _ if state.epoch(tenant) != epoch => None,
             Place::Arriving(Arrival { from: Some(from), number, .. }) if **from == *sender => Some(*number),
-            Place::Arrived(from) if **from == *sender => replica.tenant_number(tenant),
+            Place::Arrived(from) if **from == *sender => state.tenant_number(tenant),
             _ => None,
         });
         // The move was refused or has ended, which the sender learns from its status.

@@ -38,9 +38,9 @@ impl<'a> DateService<'a> {
 
     fn check_continuation(self, caller: &Caller, task: TaskId, at: Timestamp) -> Result<(), ServiceError> {
         let refused = |detail: String| Err(ServiceError::invalid("/release", detail));
-        let dependents: Vec<Task> = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            tenant.into_iter().flat_map(|tenant| replica.date_dependents(tenant, task)).cloned().collect()
+        let dependents: Vec<Task> = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            tenant.into_iter().flat_map(|tenant| state.date_dependents(tenant, task)).cloned().collect()
         });
         if dependents.is_empty() {
             return refused(

@@ -52,9 +52,9 @@ impl DateService<'_> {
         row: &ExecutionRow,
         date: Day,
     ) -> Result<Option<String>, ServiceError> {
-        let read = |replica: &ClusterState| {
-            let Some(after) = replica.chains().graph().after(row.tenant, row.task) else { return Ok(None) };
-            let outcome = |task: &TaskId| Some((*task, replica.outcome_for_date(row.tenant, *task, date)?));
+        let read = |state: &ClusterState| {
+            let Some(after) = state.chains().graph().after(row.tenant, row.task) else { return Ok(None) };
+            let outcome = |task: &TaskId| Some((*task, state.outcome_for_date(row.tenant, *task, date)?));
             let outcomes = after.tasks.iter().map(outcome).collect::<Option<Vec<_>>>();
             outcomes.map(|it| Some(tasks_document(it))).ok_or_else(|| ServiceError::Unprepared {
                 reason: format!(
@@ -62,9 +62,9 @@ impl DateService<'_> {
                 ),
             })
         };
-        let Some(cause) = self.deps.machine.read(read)? else { return Ok(None) };
+        let Some(cause) = self.deps.replica.read(read)? else { return Ok(None) };
 
-        let task = self.deps.machine.read(|replica| replica.task(row.tenant, row.task).cloned());
+        let task = self.deps.replica.read(|state| state.task(row.tenant, row.task).cloned());
         let definition = task.map(|task| task.definition.open_definition()).transpose()?;
         if let Some(name) = definition.and_then(|it| values::outdated_parameter(row, &it, &cause)) {
             let reason = format!(

@@ -36,7 +36,7 @@ pub async fn pass_waits_while_leading(service: Service) {
     let mut leadership = service.deps.log.leadership();
     let mut judged = None;
     while leadership.wait_for(|now| now.leading).await.is_ok() {
-        let applied = service.deps.machine.applied();
+        let applied = service.deps.replica.applied();
         let now = service.deps.clock.monotonic();
         if judged.is_none_or(|(index, until)| index != applied || now >= until) {
             if service.date_service().pass_finished_dates().await {
@@ -54,7 +54,7 @@ impl<'a> DateService<'a> {
     #[boxed('a)]
     pub async fn pass_finished_dates(self) -> bool {
         let mut is_done = true;
-        for date in self.deps.machine.read(ClusterState::passable_dates) {
+        for date in self.deps.replica.read(ClusterState::passable_dates) {
             if let Err(error) = self.pass_if_finished(&date).await {
                 let task = date.awaited.task;
                 tracing::warn!(%task, %error, "cannot check whether an awaited date is finished; will retry");
@@ -87,10 +87,9 @@ impl<'a> DateService<'a> {
 
     /// Whether a date from before its task existed has several instants, and a backfill has not done all of them.
     fn lacks_earlier_instants(self, tenant: &str, date: &PassableDate) -> Result<bool, ServiceError> {
-        let found = self.deps.machine.read(|replica| {
-            let task =
-                replica.task(date.tenant, date.awaited.task).filter(|it| it.created_at > date.span.1)?;
-            Some((task.clone(), replica.calendars().named_by(task)))
+        let found = self.deps.replica.read(|state| {
+            let task = state.task(date.tenant, date.awaited.task).filter(|it| it.created_at > date.span.1)?;
+            Some((task.clone(), state.calendars().named_by(task)))
         });
         let is_needed =
             |(task, _): &(Task, _)| date.awaited.need == DateNeed::AllDue && task.rules.chained().is_none();

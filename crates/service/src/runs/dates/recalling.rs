@@ -48,7 +48,7 @@ impl<'a> DateService<'a> {
     #[boxed('a)]
     pub async fn recall_all(self) -> bool {
         let mut is_done = true;
-        for (tenant, task) in self.deps.machine.read(|replica| Vec::from_iter(replica.unrecalled_tasks())) {
+        for (tenant, task) in self.deps.replica.read(|state| Vec::from_iter(state.unrecalled_tasks())) {
             if let Err(error) = self.recall(tenant, task).await {
                 tracing::warn!(%task, %error, "cannot read the earlier successes of a task; will retry");
                 is_done = false;
@@ -59,7 +59,7 @@ impl<'a> DateService<'a> {
 
     /// The caller of the leader's requests about a task's history; `None` if the tenant is gone.
     pub(super) fn history_caller(self, tenant: TenantId, task: TaskId) -> Option<Caller> {
-        let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned())?;
+        let name = self.deps.replica.read(|state| state.tenant_name(tenant).cloned())?;
         Some(Caller::internal(SUBJECT.into(), &name, task.to_string().into(), Consistency::Local))
     }
 
@@ -100,16 +100,15 @@ impl<'a> DateService<'a> {
                 let Some(first) = first.filter(|first| first.role().counts_for_date(first.occurrence)) else {
                     continue;
                 };
-                let by_clock = |replica: &ClusterState| {
-                    replica.date_of(tenant, task, first.occurrence, first.scheduled_at)
-                };
+                let by_clock =
+                    |state: &ClusterState| state.date_of(tenant, task, first.occurrence, first.scheduled_at);
                 let recorded = first.role().dates.map(|dates| dates.business);
                 let listed = || {
                     self.ledger_service()
                         .read(caller.tenant(), |it| Some(it.entry(task, row.scheduled_at)?.day))
                 };
                 let date = if recorded.is_some() { recorded } else { listed()?.flatten() };
-                let Some(date) = date.or_else(|| self.deps.machine.read(by_clock)) else { continue };
+                let Some(date) = date.or_else(|| self.deps.replica.read(by_clock)) else { continue };
                 let known = latest.entry(date).or_insert_with(|| row.clone());
                 if known.finished_at < row.finished_at {
                     *known = row;

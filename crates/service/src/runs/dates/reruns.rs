@@ -68,9 +68,9 @@ impl<'a> DateService<'a> {
         self.check_age(&first, request)?;
         self.await_history(caller.consistency).await?;
 
-        let (entries, own_count) = self.deps.machine.read(|replica| {
-            let own = replica.rerun_list(first.tenant, first.id, date, is_downstream);
-            let followers = replica.rerun_followers(first.tenant, &own);
+        let (entries, own_count) = self.deps.replica.read(|state| {
+            let own = state.rerun_list(first.tenant, first.id, date, is_downstream);
+            let followers = state.rerun_followers(first.tenant, &own);
             ([&own[..], &followers].concat(), own.len())
         });
         if entries.len() > RERUN_TASKS_MAX {
@@ -94,9 +94,7 @@ impl<'a> DateService<'a> {
             }
             if !entry.is_chained {
                 caller.may_start(StartSource::Manual, &task)?;
-            } else if task.phase() == Phase::Paused
-                && !self.deps.machine.read(|replica| replica.is_held(&task))
-            {
+            } else if task.phase() == Phase::Paused && !self.deps.replica.read(|state| state.is_held(&task)) {
                 return Err(ServiceError::invalid(
                     "/date",
                     format!("`{name}` is paused, so its chain would skip it; resume it first"),
@@ -176,7 +174,7 @@ impl<'a> DateService<'a> {
             start.role.kind = latest.role().kind;
         }
 
-        if !self.deps.machine.supports(Capability::RunRoles) {
+        if !self.deps.replica.supports(Capability::RunRoles) {
             if start.hosts.is_some() {
                 return Err(ServiceError::invalid(
                     "/date",

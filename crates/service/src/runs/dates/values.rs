@@ -63,7 +63,7 @@ impl DateService<'_> {
         // The ledger and the state remember a run for longer than its row is kept. A moved one lies outside its date.
         let verdicts = self.ledger_service().verdicts(caller.tenant(), task.id, date..=date)?;
         let outcome =
-            self.deps.machine.read(|it| Some(it.outcome_for_date(task.tenant, task.id, date)?.clone()));
+            self.deps.replica.read(|it| Some(it.outcome_for_date(task.tenant, task.id, date)?.clone()));
         let listed =
             verdicts.entries.iter().filter(|entry| !matches!(entry.outcome, EntryOutcome::Withheld(_)));
         let known = listed.filter_map(|entry| entry.execution(task.id)).next_back();

@@ -96,7 +96,7 @@ fn is_source(plan: &Plan, step: u16, position: usize) -> bool {
 impl Service {
     /// Waits until this node's history has everything that it has applied. The caller's timeout bounds the wait.
     pub(crate) async fn await_complete_history(&self) -> Result<(), ServiceError> {
-        let applied = self.deps.machine.applied();
+        let applied = self.deps.replica.applied();
         while !self.deps.read_models.complete() {
             tokio::time::sleep(HISTORY_POLL_INTERVAL).await;
         }
@@ -111,8 +111,8 @@ impl InputFinder<'_> {
         &self,
         execution: ExecutionId,
     ) -> Result<Vec<InputArtifact>, ServiceError> {
-        let found = self.service.deps.machine.read(|replica| {
-            let attempt = replica.attempt(execution)?;
+        let found = self.service.deps.replica.read(|state| {
+            let attempt = state.attempt(execution)?;
             let is_shard = attempt.open.options().shard.is_some();
             let needs = |action: &Action| match action {
                 Action::Http(call) => (false, call.junit),
@@ -189,8 +189,8 @@ impl InputFinder<'_> {
     /// An open step and its workflow, if one of its ancestors may have files. A calling step has no attempt, so it is
     /// found through one of the task that it has called.
     fn step_with_sources(&self, running: ExecutionId, step: ExecutionId) -> Option<(StepOfRun, Arc<Plan>)> {
-        self.service.deps.machine.read(|replica| {
-            let attempt = replica.attempt(running)?;
+        self.service.deps.replica.read(|cluster_state| {
+            let attempt = cluster_state.attempt(running)?;
             let open = attempt.state.execution(step)?;
             let Occurrence::Step { run, round, step, item, .. } = open.occurrence else { return None };
             let (_, state, planned) = attempt.state.step_of(open)?;
@@ -203,8 +203,8 @@ impl InputFinder<'_> {
 
     /// Whether an open step handles failures, as a clean-up does. A lost file must not keep it from running.
     pub(super) fn runs_after_failures(&self, execution: ExecutionId) -> bool {
-        let handles = self.service.deps.machine.read(|replica| {
-            let attempt = replica.attempt(execution)?;
+        let handles = self.service.deps.replica.read(|state| {
+            let attempt = state.attempt(execution)?;
             let (_, _, planned) = attempt.state.step_of(attempt.open)?;
             Some(planned.step.is_finally || planned.step.when != When::Succeeded)
         });
@@ -263,7 +263,7 @@ impl ArtifactExchange for NodeExchange {
     }
 
     fn create(&self, order: &AttemptOrder) -> Result<Box<dyn ArtifactWriter>, String> {
-        let tenant = self.service.deps.machine.read(|replica| Some(replica.attempt(order.execution)?.tenant));
+        let tenant = self.service.deps.replica.read(|state| Some(state.attempt(order.execution)?.tenant));
         let tenant = tenant.ok_or(NOT_GRANTED)?;
         Ok(self.store.create(ArtifactKey {
             tenant,

@@ -84,8 +84,8 @@ impl<'a> ExecutionService<'a> {
         }
         operation.api_key = self
             .deps
-            .machine
-            .read(|replica| Some(key_of(replica, caller.tenant(), &caller.principal.subject)?.id));
+            .replica
+            .read(|state| Some(key_of(state, caller.tenant(), &caller.principal.subject)?.id));
 
         let request = BulkRequest::Start(Box::new(operation));
         match self.execute(caller, Intent::Shared(request.into())).await?.accepted {
@@ -111,7 +111,7 @@ impl<'a> ExecutionService<'a> {
         }
         self.await_history(Consistency::Linearizable).await?;
 
-        let logged = self.deps.machine.read(ClusterState::logged);
+        let logged = self.deps.replica.read(ClusterState::logged);
         let counted_at = counted_at.map_or(logged, |at| at.min(logged));
         self.await_applied_history().await?;
         let mut operation = BulkOperation::new(self.fresh_command(), action, filter.clone(), counted_at);
@@ -156,10 +156,10 @@ impl<'a> ExecutionService<'a> {
     }
 
     fn visible_operations(self, caller: &Caller) -> Vec<Arc<BulkOperation>> {
-        self.deps.machine.read(|replica| {
-            let own = replica.tenant_number(caller.tenant());
+        self.deps.replica.read(|state| {
+            let own = state.tenant_number(caller.tenant());
             let mut visible: Vec<Arc<BulkOperation>> = Vec::new();
-            for (tenant, operation) in replica.bulk_operations() {
+            for (tenant, operation) in state.bulk_operations() {
                 if Some(*tenant) == own
                     && (!caller.is_limited() || *operation.requested_by == caller.principal.subject)
                 {

@@ -126,13 +126,13 @@ impl<'a> ExecutionService<'a> {
 
     fn running_operations(self) -> Vec<(Arc<str>, Arc<BulkOperation>)> {
         let mut running = Vec::new();
-        self.deps.machine.read(|replica| {
-            for (tenant, operation) in replica.bulk_operations() {
+        self.deps.replica.read(|state| {
+            for (tenant, operation) in state.bulk_operations() {
                 if operation.end.is_none()
-                    && !self.deps.machine.is_held()
-                    && !replica.is_gone(*tenant)
-                    && let Some(name) = replica.tenant_name(*tenant)
-                    && replica.check_resident(name).is_ok()
+                    && !self.deps.replica.is_held()
+                    && !state.is_gone(*tenant)
+                    && let Some(name) = state.tenant_name(*tenant)
+                    && state.check_resident(name).is_ok()
                 {
                     running.push((name.clone(), operation.clone()));
                 }
@@ -162,7 +162,7 @@ impl<'a> ExecutionService<'a> {
         });
 
         let mut page = scan.await?;
-        let logged = self.deps.machine.read(ClusterState::logged);
+        let logged = self.deps.replica.read(ClusterState::logged);
         page.items.retain(|row| {
             was_counted(operation, row, logged)
                 && self.matches_blocked(&operation.filter, row.id)
@@ -236,10 +236,8 @@ impl<'a> ExecutionService<'a> {
         operation: &BulkOperation,
     ) -> Result<(), &'static str> {
         if let Some(id) = operation.api_key {
-            let key = self
-                .deps
-                .machine
-                .read(|replica| key_of(replica, &principal.tenant, &principal.subject).cloned());
+            let key =
+                self.deps.replica.read(|state| key_of(state, &principal.tenant, &principal.subject).cloned());
             let key = key.filter(|key| key.id == id).ok_or("its API key was revoked")?;
             principal.limits = (key.limits != KeyLimits::default()).then(|| Arc::new(key.limits));
         }
@@ -279,7 +277,7 @@ impl<'a> ExecutionService<'a> {
         }
 
         let definition =
-            self.deps.machine.read(|replica| Some(replica.task(row.tenant, row.task)?.definition.size()));
+            self.deps.replica.read(|state| Some(state.task(row.tenant, row.task)?.definition.size()));
         Ok(Some((step, BATCH_BYTES_MAX.min(bytes + definition.unwrap_or(0)))))
     }
 }

@@ -107,7 +107,7 @@ impl<'a> ExecutionService<'a> {
             return Ok(CallTree { members: roots, is_cut: false });
         }
 
-        let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()).unwrap_or_default();
+        let name = self.deps.replica.read(|state| state.tenant_name(tenant).cloned()).unwrap_or_default();
         let reader = reader.cloned();
         self.offload(&name, move |it| it.execution_service().read_calls(roots, reader.as_ref())).await
     }

@@ -33,10 +33,10 @@ impl<'a> ExecutionService<'a> {
         if wait == Span::ZERO || row.status.is_final() {
             return Ok(row);
         }
-        let (machine, begun) = (&self.deps.machine, self.clock().monotonic());
+        let (replica, begun) = (&self.deps.replica, self.clock().monotonic());
         let ended = async {
-            let mut applied = machine.watch_applied();
-            while machine.read(|replica| replica.execution(row.id).is_some()) {
+            let mut applied = replica.watch_applied();
+            while replica.read(|state| state.execution(row.id).is_some()) {
                 let waited = self.clock().monotonic().saturating_sub(begun);
                 if waited > PAUSE_MAX {
                     tokio::time::sleep((waited / PAUSE_DIVISOR).min(PAUSE_MAX)).await;
@@ -53,7 +53,7 @@ impl<'a> ExecutionService<'a> {
             () = tokio::time::sleep(wait.into()) => {}
             () = async { while leadership.changed().await.is_ok() {} } => return Ok(row),
         }
-        self.await_folded(machine.applied()).await?;
+        self.await_folded(replica.applied()).await?;
         self.require_still_readable(caller, row.task)?;
         let row = self.find_execution(caller, row.id)?;
         Ok(self.workflow_service().with_whole_item(&row).unwrap_or(row))

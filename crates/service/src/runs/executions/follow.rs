@@ -280,7 +280,7 @@ pub(crate) fn left_behind_notice(
     tenant: TenantId,
     attempt: &AttemptRow,
 ) -> Option<OutputLine> {
-    service.deps.machine.read(|replica| replica.lacks_files_of(tenant, attempt.token)).then(|| OutputLine {
+    service.deps.replica.read(|state| state.lacks_files_of(tenant, attempt.token)).then(|| OutputLine {
         attempt: attempt.number,
         at: attempt.started_at,
         stream: LineStream::System,

@@ -38,8 +38,8 @@ struct GivenFiles {
 }
 
 impl GivenFiles {
-    fn of(replica: &ClusterState, execution: ExecutionId) -> Option<Self> {
-        let attempt = replica.attempt(execution)?;
+    fn of(cluster_state: &ClusterState, execution: ExecutionId) -> Option<Self> {
+        let attempt = cluster_state.attempt(execution)?;
         let (state, open) = (attempt.state, attempt.open);
         let whole_of = |open| state.step_of(open).map_or(open, |(whole, ..)| whole);
         // Most attempts have no file, and this is cheaper than their schemas.
@@ -82,7 +82,7 @@ impl InputFinder<'_> {
         &self,
         execution: ExecutionId,
     ) -> Result<Vec<InputArtifact>, ServiceError> {
-        let Some(given) = self.service.deps.machine.read(|replica| GivenFiles::of(replica, execution)) else {
+        let Some(given) = self.service.deps.replica.read(|state| GivenFiles::of(state, execution)) else {
             return Ok(Vec::new());
         };
 

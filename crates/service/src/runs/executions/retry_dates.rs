@@ -97,7 +97,7 @@ impl ExecutionService<'_> {
     pub(crate) fn mark_again(self, retry: &mut Reopening) {
         let role = RunRole::of(retry.binding.as_deref());
         let is_due = role.occurrence_time(retry.occurrence, retry.scheduled_at).is_some();
-        if is_due && self.deps.machine.supports(Capability::RunRoles) {
+        if is_due && self.deps.replica.supports(Capability::RunRoles) {
             RunRole { is_again: true, ..role }.store(&mut retry.binding);
         }
     }
@@ -113,9 +113,8 @@ impl ExecutionService<'_> {
         }
         let found = row.follows().then(|| self.find_execution(caller, row.run()).ok()).flatten();
         let first = found.as_deref().unwrap_or(row);
-        let current = self.deps.machine.read(|replica| {
-            let task =
-                replica.task(first.tenant, first.task).filter(|task| task.version != first.task_version);
+        let current = self.deps.replica.read(|state| {
+            let task = state.task(first.tenant, first.task).filter(|task| task.version != first.task_version);
             task.map(|task| task.definition.clone())
         });
         let Some(current) = current else { return Ok(()) };

@@ -154,14 +154,14 @@ impl<'a> ExecutionService<'a> {
     /// Whether the cluster writes a format in which a bulk operation can have [`ExecutionFilter::is_blocked`].
     #[must_use]
     pub fn supports_blocked_filter(self) -> bool {
-        self.deps.machine.supports(Capability::BlockedRunFilters)
+        self.deps.replica.supports(Capability::BlockedRunFilters)
     }
 
     /// Whether an execution meets [`ExecutionFilter::is_blocked`]. Lists, counts and bulk operations all ask here.
     #[must_use]
     pub fn matches_blocked(self, filter: &ExecutionFilter, id: ExecutionId) -> bool {
         let Some(wants_blocked) = filter.is_blocked else { return true };
-        let status = self.deps.machine.read(|replica| replica.execution(id).map(|open| open.status()));
+        let status = self.deps.replica.read(|state| state.execution(id).map(|open| open.status()));
         status != Some(Status::Running) || self.task_service().has_wait_reason(id) == wants_blocked
     }
 

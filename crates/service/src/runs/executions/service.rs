@@ -132,11 +132,11 @@ impl<'a> ExecutionService<'a> {
     /// Returns the live state of an execution; `None` if it has ended.
     #[must_use]
     pub fn standing(self, caller: &Caller, id: ExecutionId) -> Option<OpenExecutionState> {
-        self.deps.machine.read(|replica| {
-            let open = replica.execution(id)?;
+        self.deps.replica.read(|state| {
+            let open = state.execution(id)?;
             Some(OpenExecutionState {
                 priority: open.priority,
-                waiting_for: waiting_for(caller, open, replica),
+                waiting_for: waiting_for(caller, open, state),
                 is_workflow: open.rules.is_workflow() && !id.is_step(),
             })
         })
@@ -454,8 +454,8 @@ impl<'a> ExecutionService<'a> {
 
     /// The number of workers that accept new work.
     fn workers_ready(self) -> usize {
-        self.deps.machine.read(|replica| {
-            replica.workers().values().filter(|worker| worker.condition == Condition::Ready).count()
+        self.deps.replica.read(|state| {
+            state.workers().values().filter(|worker| worker.condition == Condition::Ready).count()
         })
     }
 }

@@ -182,9 +182,9 @@ impl<'a> HookService<'a> {
 
     fn target(self, key: &str) -> Result<Target, ServiceError> {
         let digest = Hash::of(key.as_bytes());
-        let found = self.deps.machine.read(|replica| {
-            let (tenant, name, stored) = replica.hooks().with_key(digest)?;
-            let tenant_name = replica.tenant_name(tenant)?.clone();
+        let found = self.deps.replica.read(|state| {
+            let (tenant, name, stored) = state.hooks().with_key(digest)?;
+            let tenant_name = state.tenant_name(tenant)?.clone();
             Some(Target { tenant, tenant_name, name: name.clone(), stored: stored.clone() })
         });
         // Without a leader the state may be old, and a sender must not conclude that the URL is gone.
@@ -274,9 +274,8 @@ impl<'a> HookService<'a> {
         event: &Arc<str>,
         body: &Json,
     ) -> Result<BTreeSet<String>, ServiceError> {
-        let listeners: Vec<_> = self.deps.machine.read(|replica| {
-            let listening =
-                replica.listeners_of(tenant, event).filter(|task| task.phase() != Phase::Finished);
+        let listeners: Vec<_> = self.deps.replica.read(|state| {
+            let listening = state.listeners_of(tenant, event).filter(|task| task.phase() != Phase::Finished);
             listening.map(|task| (task.rules.clone(), task.definition.clone())).collect()
         });
         let now = self.now();

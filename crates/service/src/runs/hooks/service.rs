@@ -149,9 +149,9 @@ impl<'a> HookService<'a> {
     pub async fn hooks(self, caller: &Caller) -> Result<Vec<HookView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let all: Vec<(Arc<str>, StoredHook)> = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let hooks = tenant.into_iter().flat_map(|tenant| replica.hooks().of(tenant));
+        let all: Vec<(Arc<str>, StoredHook)> = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let hooks = tenant.into_iter().flat_map(|tenant| state.hooks().of(tenant));
             hooks.map(|(name, stored)| (name.clone(), stored.clone())).collect()
         });
         Ok(all.into_iter().map(|(name, stored)| self.view(caller, name, stored)).collect())
@@ -177,9 +177,9 @@ impl<'a> HookService<'a> {
     ) -> Result<String, String> {
         let written = self.credentials(tenant, name, stored)?.secret.unwrap_or_default();
         let Some(name) = referenced_secret(&written) else { return Ok(written) };
-        let value = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(tenant)?;
-            replica.encrypted_value(tenant, EncryptedKind::Secret, name).cloned()
+        let value = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(tenant)?;
+            state.encrypted_value(tenant, EncryptedKind::Secret, name).cloned()
         });
         let value = value.ok_or_else(|| {
             format!("the secret `{name}` does not exist: run `escapement secret put {name}`")
@@ -255,8 +255,8 @@ impl<'a> HookService<'a> {
 
     fn find(self, caller: &Caller, name: &str) -> Option<StoredHook> {
         self.deps
-            .machine
-            .read(|replica| replica.hooks().get(replica.tenant_number(caller.tenant())?, name).cloned())
+            .replica
+            .read(|state| state.hooks().get(state.tenant_number(caller.tenant())?, name).cloned())
     }
 
     fn view(self, caller: &Caller, name: Arc<str>, stored: StoredHook) -> HookView {

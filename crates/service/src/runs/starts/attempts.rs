@@ -29,9 +29,9 @@ struct PendingValues {
 }
 
 impl PendingValues {
-    fn add(&mut self, replica: &ClusterState, step: &Execution) {
-        if replica.step_of(step).is_some_and(|(_, run, _)| !run.plan().parameters.is_empty()) {
-            self.runs.extend(replica.values_of(step).map(|values| (step.run(), values)));
+    fn add(&mut self, state: &ClusterState, step: &Execution) {
+        if state.step_of(step).is_some_and(|(_, run, _)| !run.plan().parameters.is_empty()) {
+            self.runs.extend(state.values_of(step).map(|values| (step.run(), values)));
         }
     }
 
@@ -59,10 +59,10 @@ impl StartService<'_> {
 
     /// Checks an approval before it is granted. It has no attempt, and its run may have no other step.
     pub(crate) async fn check_approval(self, id: ExecutionId) -> Result<(), ServiceError> {
-        let pending = self.deps.machine.read(|replica| {
-            let open = replica.execution(id)?;
-            Some(self.authorize_calls(replica, open).map(|mut pending| {
-                pending.add(replica, open);
+        let pending = self.deps.replica.read(|state| {
+            let open = state.execution(id)?;
+            Some(self.authorize_calls(state, open).map(|mut pending| {
+                pending.add(state, open);
                 pending
             }))
         });
@@ -76,28 +76,28 @@ impl StartService<'_> {
     }
 
     fn authorize_attempt(self, id: ExecutionId) -> Result<PendingValues, String> {
-        self.deps.machine.read(|replica| {
-            let attempt = replica.attempt(id).ok_or("the attempt has ended")?;
+        self.deps.replica.read(|state| {
+            let attempt = state.attempt(id).ok_or("the attempt has ended")?;
             self.authorize_calls(attempt.state, attempt.open)
         })
     }
 
     /// Checks the authors of the calls that lead to an execution, and returns the values of the calling steps.
-    fn authorize_calls(self, replica: &ClusterState, open: &Execution) -> Result<PendingValues, String> {
-        let tenant = replica.tenant_name(open.tenant).cloned().unwrap_or_default();
+    fn authorize_calls(self, state: &ClusterState, open: &Execution) -> Result<PendingValues, String> {
+        let tenant = state.tenant_name(open.tenant).cloned().unwrap_or_default();
         let mut pending = PendingValues { tenant, runs: Vec::new() };
         let path = std::iter::successors(Some(open), |inner| {
-            let called = replica.step_of(inner).map_or(*inner, |(whole, ..)| whole);
-            replica.execution(called.caller()?.step).map(|step| &**step)
+            let called = state.step_of(inner).map_or(*inner, |(whole, ..)| whole);
+            state.execution(called.caller()?.step).map(|step| &**step)
         });
 
         let mut is_clean_up = false;
         for step in path {
-            let Some((_, run, planned)) = replica.step_of(step) else { continue };
+            let Some((_, run, planned)) = state.step_of(step) else { continue };
             if let Some(call) = planned.step.call() {
-                pending.add(replica, step);
+                pending.add(state, step);
                 if !is_clean_up {
-                    self.task_service().check_author(replica, &pending.tenant, call)?;
+                    self.task_service().check_author(state, &pending.tenant, call)?;
                 }
             }
             // A run that has acted was allowed to, and cleans up whatever has become of its callers' rights.
@@ -130,7 +130,7 @@ impl Executor for StartGuard {
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Finished> {
         let starts = self.service.start_service();
-        starts.deps.machine.read(|replica| starts.add_run_values(replica, &mut order));
+        starts.deps.replica.read(|state| starts.add_run_values(state, &mut order));
         let decrypted = self.service.task_service().decrypt_values(&mut order);
         let pending = decrypted.and_then(|()| starts.authorize_attempt(order.execution));
         if pending.as_ref().is_ok_and(|pending| pending.runs.is_empty()) {

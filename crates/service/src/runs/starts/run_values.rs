@@ -18,14 +18,14 @@ impl<'a> StartService<'a> {
         self.0.site.get().map_or("", |site| site)
     }
 
-    pub(crate) fn add_run_values(self, replica: &ClusterState, order: &mut AttemptOrder) {
+    pub(crate) fn add_run_values(self, state: &ClusterState, order: &mut AttemptOrder) {
         let site = self.site();
-        let attempt = replica.attempt(order.execution);
+        let attempt = state.attempt(order.execution);
         let Some(run) = attempt.and_then(|attempt| RunValues::of(attempt.state, attempt.open, site)) else {
             return;
         };
 
-        if let Some(attempt) = replica.attempt(order.execution) {
+        if let Some(attempt) = state.attempt(order.execution) {
             self.test_result_service().announce_plan(attempt.state, attempt.open, &mut order.action);
         }
         run.add_variables(&mut order.action);

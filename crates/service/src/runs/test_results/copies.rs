@@ -73,7 +73,7 @@ impl<'a> TestResultService<'a> {
     pub(super) async fn copy_results(self, tenant: TenantId, id: ExecutionId) -> Result<bool, ServiceError> {
         self.await_applied_history().await?;
         let Some(row) = self.deps.read_models.execution(tenant, id)? else { return Ok(true) };
-        let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()).unwrap_or_default();
+        let name = self.deps.replica.read(|state| state.tenant_name(tenant).cloned()).unwrap_or_default();
         let groups =
             self.groups_of(&name, &row, &mut Budget::for_recording(self.clock().monotonic())).await?;
         for file in files_of(&row, &groups) {
@@ -101,8 +101,8 @@ impl<'a> TestResultService<'a> {
     }
 
     pub(super) fn is_unrecorded(self, (tenant, task, run): RunKey) -> bool {
-        self.deps.machine.read(|replica| {
-            let head = replica.task(tenant, task).and_then(|task| task.activity.tests.as_deref());
+        self.deps.replica.read(|state| {
+            let head = state.task(tenant, task).and_then(|task| task.activity.tests.as_deref());
             head.is_some_and(|head| head.unrecorded.contains_key(&run))
         })
     }

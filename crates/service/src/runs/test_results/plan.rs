@@ -104,8 +104,8 @@ impl<'a> TestResultService<'a> {
     #[boxed('a)]
     async fn read_plan(self, execution: ExecutionId) -> Result<TestPlan, ServiceError> {
         let mut plan = TestPlan::default();
-        let found = self.deps.machine.read(|replica| {
-            let attempt = replica.attempt(execution)?;
+        let found = self.deps.replica.read(|state| {
+            let attempt = state.attempt(execution)?;
             plan.expectations.quarantined = self.quarantined_in(attempt.state, attempt.open);
             Some((
                 attempt.tenant,

@@ -79,7 +79,7 @@ impl<'a> TestResultService<'a> {
         // The same for the executions whose results this node has to copy.
         let uncopied = RefCell::new(BTreeMap::<(TenantId, ExecutionId), Duration>::new());
         let (needs_scan, news) = (Cell::new(true), Notify::new());
-        let ((), mut entries) = service.deps.machine.subscribe(|_, _| ());
+        let ((), mut entries) = service.deps.replica.subscribe(|_, _| ());
         let listening = async {
             while let Some(applied) = entries.recv().await {
                 let records = || applied.records.iter();
@@ -146,8 +146,8 @@ impl<'a> TestResultService<'a> {
     }
 
     fn tasks_that_wait(self) -> Vec<(TenantId, TaskId)> {
-        self.deps.machine.read(|replica| {
-            let tasks = replica.tasks().iter();
+        self.deps.replica.read(|state| {
+            let tasks = state.tasks().iter();
             let waiting =
                 tasks.filter(|task| task.activity.tests.as_ref().is_some_and(|it| !it.unrecorded.is_empty()));
             waiting.map(|task| (task.tenant, task.id)).collect()
@@ -156,8 +156,8 @@ impl<'a> TestResultService<'a> {
 
     pub(super) fn head(self, tenant: TenantId, task: TaskId) -> TestHistoryHead {
         self.deps
-            .machine
-            .read(|replica| replica.task(tenant, task)?.activity.tests.as_deref().cloned())
+            .replica
+            .read(|state| state.task(tenant, task)?.activity.tests.as_deref().cloned())
             .unwrap_or_default()
     }
 
@@ -165,7 +165,7 @@ impl<'a> TestResultService<'a> {
     pub(super) async fn record_ended_runs(self, tenant: TenantId, task: TaskId) -> bool {
         let mut is_done = true;
         for run in self.head(tenant, task).unrecorded.into_keys() {
-            if self.deps.machine.read(|replica| replica.execution(run).is_some()) {
+            if self.deps.replica.read(|state| state.execution(run).is_some()) {
                 continue;
             }
             match self.record_run(tenant, task, run).await {
@@ -186,8 +186,8 @@ impl<'a> TestResultService<'a> {
         tests: &ExecutionTests,
         projects: Vec<String>,
     ) -> RunDetails {
-        let exemptions = self.deps.machine.read(|replica| {
-            replica.task(row.tenant, row.task).map(|task| task.activity.carryover.exemptions.clone())
+        let exemptions = self.deps.replica.read(|state| {
+            state.task(row.tenant, row.task).map(|task| task.activity.carryover.exemptions.clone())
         });
         let exemptions = exemptions.unwrap_or_default();
 
@@ -218,7 +218,7 @@ impl<'a> TestResultService<'a> {
         task: TaskId,
         run: ExecutionId,
     ) -> Result<bool, ServiceError> {
-        let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()).unwrap_or_default();
+        let name = self.deps.replica.read(|state| state.tenant_name(tenant).cloned()).unwrap_or_default();
         let mut head = self.head(tenant, task);
         // An older row would lack the results, and the record would end the wait without them.
         self.await_applied_history().await?;

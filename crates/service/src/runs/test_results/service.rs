@@ -79,8 +79,8 @@ impl<'a> TestResultService<'a> {
     ) -> Result<ExecutionTests, ServiceError> {
         let executions = self.execution_service();
         let mut row = executions.execution(caller, id).await?;
-        let approval = self.deps.machine.read(|replica| {
-            let (_, run, planned) = replica.step_of(replica.execution(id)?)?;
+        let approval = self.deps.replica.read(|state| {
+            let (_, run, planned) = state.step_of(state.execution(id)?)?;
             planned.step.approval().map(|_| (run.plan().clone(), planned.ancestors.clone()))
         });
         if approval.is_some() {

@@ -241,7 +241,7 @@ async fn node_with_lagging_read_models() -> (TestNode, Caller, TaskId) {
     let mut results = Artifact::new(RESULTS_PATH, 2, Hash::of(b"{}"));
     results.junit = true;
     node.end_with_artifacts(run, AttemptOutcome::Succeeded(None), vec![results]);
-    assert!(node.projections.folded() < node.machine.applied());
+    assert!(node.projections.folded() < node.replica.applied());
     (node, ada, task)
 }
 
@@ -268,7 +268,7 @@ async fn a_local_read_has_the_results_that_the_state_has() {
 async fn a_trend_loads_nothing_before_its_turn() {
     let (node, ada, task) = node_with_lagging_read_models().await;
     let service = &node.service.with_threads();
-    node.projections.wait_folded(node.machine.applied()).await.expect("folded");
+    node.projections.wait_folded(node.replica.applied()).await.expect("folded");
     let turns: Vec<_> =
         std::iter::from_fn(|| service.take_turn(&ada, LargeRead::Tests).now_or_never()).collect();
     assert!(service.take_turn(&caller("bob", "globex", &[]), LargeRead::Tests).now_or_never().is_some());

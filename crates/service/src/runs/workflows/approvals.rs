@@ -128,21 +128,21 @@ pub struct ApprovalReview {
 }
 
 impl WaitingApproval {
-    fn of(replica: &ClusterState, open: &Execution, caller: &Caller) -> Option<Self> {
+    fn of(cluster_state: &ClusterState, open: &Execution, caller: &Caller) -> Option<Self> {
         let Occurrence::Step { run, step: position, .. } = open.occurrence else { return None };
-        let rules = replica.approval_of(open)?.clone();
-        let task = replica.task(open.tenant, open.task).filter(|task| caller.reaches(task))?;
-        let (state, whole) = replica.workflow_run(run).zip(replica.execution(run))?;
+        let rules = cluster_state.approval_of(open)?.clone();
+        let task = cluster_state.task(open.tenant, open.task).filter(|task| caller.reaches(task))?;
+        let (state, whole) = cluster_state.workflow_run(run).zip(cluster_state.execution(run))?;
         let planned = state.plan().steps.get(usize::from(position))?;
         let subject: Arc<str> = caller.principal.subject.as_str().into();
         let granted = caller
             .grants_on(task.into())
             .filter(|grant| grant.is_vouched)
             .filter_map(|grant| grant.role.clone());
-        let mut approver_roles = vouched_roles(replica, &caller.principal);
+        let mut approver_roles = vouched_roles(cluster_state, &caller.principal);
         approver_roles.extend(granted);
-        let holders = replica.security().current_holders(open.tenant, &subject);
-        if holders.iter().any(|person| replica.security().is_disabled(open.tenant, person)) {
+        let holders = cluster_state.security().current_holders(open.tenant, &subject);
+        if holders.iter().any(|person| cluster_state.security().is_disabled(open.tenant, person)) {
             approver_roles.clear();
         }
         Some(Self {
@@ -159,15 +159,15 @@ impl WaitingApproval {
             expires_at: rules.expires.map(|expires| open.fired_at.plus(expires)),
             rules,
             parameters: whole.parameters().unwrap_or("{}").to_owned(),
-            callers: replica.callers_from(whole.caller()).map(|run| (run.id, run.task)).collect(),
+            callers: cluster_state.callers_from(whole.caller()).map(|run| (run.id, run.task)).collect(),
             tenant: open.tenant,
             stored_task: task.clone(),
             approver_roles,
-            is_own_request: replica.is_requester(run, &subject),
+            is_own_request: cluster_state.is_requester(run, &subject),
             limited_reader: caller.is_limited().then(|| Box::new(caller.clone())),
             position,
             plan: state.plan().clone(),
-            subject: replica.approval_subject(open, Hash::default())?,
+            subject: cluster_state.approval_subject(open, Hash::default())?,
         })
     }
 
@@ -291,8 +291,8 @@ impl<'a> WorkflowService<'a> {
     #[must_use]
     pub fn awaits_approval(self, id: ExecutionId) -> bool {
         self.deps
-            .machine
-            .read(|replica| replica.execution(id).is_some_and(|open| replica.approval_of(open).is_some()))
+            .replica
+            .read(|state| state.execution(id).is_some_and(|open| state.approval_of(open).is_some()))
     }
 
     /// Returns the approvals that wait, oldest first.
@@ -303,10 +303,10 @@ impl<'a> WorkflowService<'a> {
     pub async fn waiting_approvals(self, caller: &Caller) -> Result<Vec<WaitingApproval>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let mut waiting: Vec<WaitingApproval> = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let open = tenant.into_iter().flat_map(|tenant| replica.waiting_approvals(tenant));
-            open.filter_map(|open| WaitingApproval::of(replica, open, caller)).collect()
+        let mut waiting: Vec<WaitingApproval> = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let open = tenant.into_iter().flat_map(|tenant| state.waiting_approvals(tenant));
+            open.filter_map(|open| WaitingApproval::of(state, open, caller)).collect()
         });
         waiting.shared_sort_by_key(|approval| (approval.requested_at, approval.id));
         Ok(waiting)
@@ -342,9 +342,9 @@ impl<'a> WorkflowService<'a> {
     ) -> Result<ApprovalReview, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let approval = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            WaitingApproval::of(replica, replica.execution(id).filter(|open| open.tenant == tenant)?, caller)
+        let approval = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant())?;
+            WaitingApproval::of(state, state.execution(id).filter(|open| open.tenant == tenant)?, caller)
         });
         if let Some(review) = self.review_approvals(approval.into_iter().collect()).await?.pop() {
             return Ok(review);

@@ -19,8 +19,8 @@ pub(crate) fn has_role(roles: &[Role], required: &str) -> bool {
 }
 
 /// A principal's roles in its tenant, without those that its API key's creator lacked.
-pub(crate) fn vouched_roles(replica: &ClusterState, principal: &Principal) -> Vec<Role> {
-    let key = key_of(replica, &principal.tenant, &principal.subject);
+pub(crate) fn vouched_roles(state: &ClusterState, principal: &Principal) -> Vec<Role> {
+    let key = key_of(state, &principal.tenant, &principal.subject);
     let is_vouched =
         |role: &&Role| key.is_none_or(|key| key.unvouched_roles.iter().all(|name| **name != *role.name()));
     principal
@@ -35,7 +35,7 @@ pub(crate) fn vouched_roles(replica: &ClusterState, principal: &Principal) -> Ve
 impl WorkflowService<'_> {
     /// Whether the caller could decide an approval that names a role, and so can pass that on.
     pub(crate) fn vouches_for(self, caller: &Caller, role: &str) -> bool {
-        has_role(&self.deps.machine.read(|replica| vouched_roles(replica, &caller.principal)), role)
+        has_role(&self.deps.replica.read(|state| vouched_roles(state, &caller.principal)), role)
     }
 }
 

@@ -206,7 +206,7 @@ impl WorkflowService<'_> {
         if run.workflow.is_some() && !self.wants_latest() {
             return Ok(self.definition_of_run(run).await?.map(|definition| (run.task_version, definition)));
         }
-        let task = self.deps.machine.read(|replica| replica.task(run.tenant, run.task).cloned());
+        let task = self.deps.replica.read(|state| state.task(run.tenant, run.task).cloned());
         match task {
             Some(task) if run.workflow.is_some() && !task.rules.is_workflow() => {
                 Err(refusal("the task no longer has steps. Start a new run"))

@@ -189,9 +189,9 @@ impl<'a> WorkflowService<'a> {
         if first.follows() || caller.may(Permission::OperateTasks).is_ok() {
             return Ok(());
         }
-        let mut members = self.deps.machine.read(|replica| {
-            let open = replica.chains().run(first.id).into_iter().flat_map(|run| run.tasks());
-            replica
+        let mut members = self.deps.replica.read(|state| {
+            let open = state.chains().run(first.id).into_iter().flat_map(|run| run.tasks());
+            state
                 .chains()
                 .graph()
                 .members(first.tenant, first.task)
@@ -234,8 +234,8 @@ impl<'a> WorkflowService<'a> {
         as_of: u64,
     ) -> Result<Option<RecalledRun>, ServiceError> {
         let tenant = row.tenant;
-        let awaited = |replica: &ClusterState| replica.chains().graph().is_awaited(tenant, row.task);
-        if !row.follows() && !self.deps.machine.read(awaited) {
+        let awaited = |state: &ClusterState| state.chains().graph().is_awaited(tenant, row.task);
+        if !row.follows() && !self.deps.replica.read(awaited) {
             return Ok(None);
         }
         let Some(first) = self.deps.read_models.execution(tenant, row.run())? else { return Ok(None) };
@@ -254,8 +254,8 @@ impl<'a> WorkflowService<'a> {
         if let Some(date) = row.occurrence.date() {
             return self.date_service().outcomes_for_retry(row, date);
         }
-        let after = |replica: &ClusterState| replica.chains().graph().after(row.tenant, row.task).cloned();
-        let Some(after) = self.deps.machine.read(after) else { return Ok(None) };
+        let after = |state: &ClusterState| state.chains().graph().after(row.tenant, row.task).cloned();
+        let Some(after) = self.deps.replica.read(after) else { return Ok(None) };
         let only_failures = after.condition == AfterCondition::AnyFailed;
         let mut ends = Vec::new();
         for task in &after.tasks {
@@ -320,8 +320,8 @@ impl<'a> WorkflowService<'a> {
     }
 
     fn is_open(self, rows: &RunExecutions) -> bool {
-        let known = |replica: &ClusterState| replica.chains().run(rows.first.id).is_some();
-        rows.last.values().any(|row| !row.status.is_final()) || self.deps.machine.read(known)
+        let known = |state: &ClusterState| state.chains().run(rows.first.id).is_some();
+        rows.last.values().any(|row| !row.status.is_final()) || self.deps.replica.read(known)
     }
 
     fn status_of(self, rows: &RunExecutions) -> RunStatus {
@@ -346,8 +346,8 @@ impl<'a> WorkflowService<'a> {
         let rows = self.rows_of_run(caller, first).await?;
         let tenant = rows.first.tenant;
         let first_task = rows.first.task;
-        let mut links: BTreeMap<TaskId, Option<Arc<After>>> = self.deps.machine.read(|replica| {
-            let graph = replica.chains().graph();
+        let mut links: BTreeMap<TaskId, Option<Arc<After>>> = self.deps.replica.read(|state| {
+            let graph = state.chains().graph();
             let members = graph.members(tenant, first_task).into_iter().chain(rows.last.keys().copied());
             members.map(|task| (task, graph.after(tenant, task).cloned())).collect_tree()
         });
@@ -398,10 +398,10 @@ impl<'a> WorkflowService<'a> {
         let first_task = rows.first.task;
         let succeeded =
             |task: &TaskId| rows.last.get(task).is_some_and(|row| row.status == Status::Succeeded);
-        let following = self.deps.machine.read(|replica| {
-            let members = replica.chains().graph().members(tenant, first_task);
+        let following = self.deps.replica.read(|state| {
+            let members = state.chains().graph().members(tenant, first_task);
             let left = members.iter().filter(|task| !succeeded(task));
-            left.filter_map(|task| replica.task(tenant, *task).cloned()).collect::<Vec<_>>()
+            left.filter_map(|task| state.task(tenant, *task).cloned()).collect::<Vec<_>>()
         });
         let mut wanted = BTreeSet::new();
         for task in following {

@@ -350,7 +350,7 @@ impl<'a> WorkflowService<'a> {
 
         let is_rollout = plan.rollout().is_some();
         let mut read = plan.read_by_next_run();
-        if self.deps.machine.read(|replica| replica.is_result_awaited(run.tenant, run.task)) {
+        if self.deps.replica.read(|state| state.is_result_awaited(run.tenant, run.task)) {
             read.extend(0..plan.steps.len());
         }
         let (mut ended, repeated) = ended_steps(run, &plan, &steps, &hosts, from, read.clone());
@@ -382,7 +382,7 @@ impl<'a> WorkflowService<'a> {
         for kept in ended.iter_mut().filter(is_repeated).filter(|kept| change.keeps_call(kept.step.into())) {
             kept.calls = self.recalled_calls(caller, &steps[usize::from(kept.step)]).await?;
         }
-        if !self.deps.machine.supports(Capability::StepSkips) {
+        if !self.deps.replica.supports(Capability::StepSkips) {
             ended.iter_mut().for_each(|kept| kept.skip_cause = None);
         }
         self.check_members(caller, run, &ended)?;
@@ -390,7 +390,7 @@ impl<'a> WorkflowService<'a> {
             check_workspace(run, &plan, &ended)?;
             ended.insert(0, self.recalled_set_up(run, &steps[0])?);
         }
-        let current = self.deps.machine.read(|replica| Some(replica.task(run.tenant, run.task)?.version));
+        let current = self.deps.replica.read(|state| Some(state.task(run.tenant, run.task)?.version));
         let recalled = RecalledWorkflow {
             version,
             definition: (current != Some(version)).then_some(definition),

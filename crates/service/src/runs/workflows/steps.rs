@@ -232,7 +232,7 @@ impl<'a> WorkflowService<'a> {
         tenant: TenantId,
         run: ExecutionId,
     ) -> Result<Vec<Arc<ExecutionRow>>, ServiceError> {
-        let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned()).unwrap_or_default();
+        let name = self.deps.replica.read(|state| state.tenant_name(tenant).cloned()).unwrap_or_default();
         self.offload(&name, move |service| service.workflow_service().step_rows(tenant, run)).await
     }
 
@@ -243,8 +243,7 @@ impl<'a> WorkflowService<'a> {
     /// [`ServiceError`].
     #[boxed('a)]
     pub async fn plan_of(self, run: &ExecutionRow) -> Result<Option<Arc<Plan>>, ServiceError> {
-        let open =
-            self.deps.machine.read(|replica| replica.workflow_run(run.id).map(|run| run.plan().clone()));
+        let open = self.deps.replica.read(|state| state.workflow_run(run.id).map(|run| run.plan().clone()));
         if open.is_some() || !self.is_workflow(run) {
             return Ok(open);
         }
@@ -275,7 +274,7 @@ impl<'a> WorkflowService<'a> {
     /// The definition with which a run started, unless it was pruned.
     pub(crate) async fn definition_of_run(self, run: &ExecutionRow) -> Result<Option<Sealed>, ServiceError> {
         let recorded = run.workflow.as_ref().and_then(|workflow| workflow.definition.clone());
-        let open = || self.deps.machine.read(|replica| Some(replica.execution(run.id)?.definition.clone()));
+        let open = || self.deps.replica.read(|state| Some(state.execution(run.id)?.definition.clone()));
         if let Some(definition) = recorded.or_else(open).or_else(|| self.unchanged_definition(run)) {
             return Ok(Some(definition));
         }
@@ -286,8 +285,8 @@ impl<'a> WorkflowService<'a> {
 
     /// The task's definition, if it is still the one that an execution uses.
     pub(super) fn unchanged_definition(self, row: &ExecutionRow) -> Option<Sealed> {
-        self.deps.machine.read(|replica| {
-            let task = replica.task(row.tenant, row.task).filter(|task| task.version == row.task_version);
+        self.deps.replica.read(|state| {
+            let task = state.task(row.tenant, row.task).filter(|task| task.version == row.task_version);
             task.map(|task| task.definition.clone())
         })
     }
@@ -299,9 +298,9 @@ impl<'a> WorkflowService<'a> {
         if row.workflow.is_some() || row.id.is_step() || row.binding.is_none() {
             return row.workflow.is_some();
         }
-        self.deps.machine.read(|replica| match replica.execution(row.id) {
+        self.deps.replica.read(|state| match state.execution(row.id) {
             Some(open) => open.rules.is_workflow(),
-            None => replica
+            None => state
                 .task(row.tenant, row.task)
                 .is_some_and(|task| task.version == row.task_version && task.rules.is_workflow()),
         })

@@ -115,10 +115,10 @@ impl LedgerService<'_> {
     }
 
     fn work_under_way(self, task: &Task) -> BTreeMap<Timestamp, Closure> {
-        let current = |replica: &escapement_domain::state::ClusterState| {
-            Some(replica.work_under_way(replica.task(task.tenant, task.id)?))
+        let current = |state: &escapement_domain::state::ClusterState| {
+            Some(state.work_under_way(state.task(task.tenant, task.id)?))
         };
-        self.deps.machine.read(current).into_iter().flatten().collect_tree()
+        self.deps.replica.read(current).into_iter().flatten().collect_tree()
     }
 
     /// The closure of the occurrence at a scheduled time.

@@ -151,9 +151,9 @@ impl<'a> LedgerService<'a> {
                 .map(|entry| (days.task, entry))
         });
         let estimate = |(id, entry): (TaskId, &Entry)| {
-            let end = self.deps.machine.read(|replica| {
-                let task = replica.task(replica.tenant_number(caller.tenant())?, id)?;
-                replica.expected_end(task, entry.day, entry.at, view.as_of)
+            let end = self.deps.replica.read(|state| {
+                let task = state.task(state.tenant_number(caller.tenant())?, id)?;
+                state.expected_end(task, entry.day, entry.at, view.as_of)
             });
             Some(((id, entry.at), end?))
         };

@@ -107,11 +107,11 @@ impl<'a> LedgerService<'a> {
         if !matches!(entry.verdict(), Verdict::Failed | Verdict::Missing) {
             return Ok(());
         }
-        let is_waiting = |replica: &ClusterState| {
-            let task = replica.task(replica.tenant_number(caller.tenant())?, task)?;
-            replica.work_under_way(task).into_iter().find(|(other, _)| *other == at)
+        let is_waiting = |state: &ClusterState| {
+            let task = state.task(state.tenant_number(caller.tenant())?, task)?;
+            state.work_under_way(task).into_iter().find(|(other, _)| *other == at)
         };
-        if let Some((_, closure)) = self.deps.machine.read(is_waiting) {
+        if let Some((_, closure)) = self.deps.replica.read(is_waiting) {
             return Err(ServiceError::invalid(
                 "/scheduled_at",
                 format!("{closure}; wait for that, or cancel it"),
@@ -119,7 +119,7 @@ impl<'a> LedgerService<'a> {
         }
 
         let reason = reason.into();
-        let request = match self.deps.machine.supports(Capability::RunRoles) {
+        let request = match self.deps.replica.supports(Capability::RunRoles) {
             true => DateRequest::Resolve { task, at, date: entry.day, reason, as_of, since: Since }.into(),
             false => Request::Resolve { task, at, reason, since: Since },
         };

@@ -155,7 +155,7 @@ impl<'a> ScheduleService<'a> {
 
         let is_extra = values.kind == RunKind::Extra;
         let concurrency = range.concurrency;
-        let request = if self.deps.machine.supports(Capability::RunRoles) {
+        let request = if self.deps.replica.supports(Capability::RunRoles) {
             StartRequest::MakeUp { task, instants, concurrency, as_of, values, since: Since }.into()
         } else if values.given.is_some() {
             let given = values.given;
@@ -187,7 +187,7 @@ impl<'a> ScheduleService<'a> {
         let now = self.now();
         let definition = task.definition.open_definition()?;
         let timetable =
-            Timetable::of(task, self.deps.machine.read(|replica| replica.calendars().named_by(task)))?;
+            Timetable::of(task, self.deps.replica.read(|state| state.calendars().named_by(task)))?;
         let (from, to) = span_of(range, &timetable, now)?;
         let all = timetable
             .backfill(from, to, now)
@@ -296,10 +296,10 @@ impl<'a> ScheduleService<'a> {
     }
 
     fn find_backfills(self, task: TaskId) -> Vec<BackfillView> {
-        self.deps.machine.read(|replica| {
-            replica
+        self.deps.replica.read(|state| {
+            state
                 .backfills_of(task)
-                .map(|(id, backfill)| BackfillView::of(id, backfill, replica.open_runs_of(id)))
+                .map(|(id, backfill)| BackfillView::of(id, backfill, state.open_runs_of(id)))
                 .collect()
         })
     }

@@ -128,9 +128,9 @@ impl<'a> ScheduleService<'a> {
 
     /// The tasks that name a calendar, and may have business days.
     fn business_tasks(self, caller: &Caller, view: &CalendarView) -> Vec<Task> {
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             let tasks =
-                replica.tenant_number(caller.tenant()).into_iter().flat_map(|it| replica.tasks_of(it, None));
+                state.tenant_number(caller.tenant()).into_iter().flat_map(|it| state.tasks_of(it, None));
             let users = tasks.filter(|task| task.rules.calendars.contains(&view.name));
             let users = users.take(usize::try_from(view.tasks).unwrap_or(usize::MAX));
             users.filter(|task| task.may_have_business_days()).cloned().collect()
@@ -154,8 +154,8 @@ impl<'a> ScheduleService<'a> {
         let now = self.now();
         let known = self
             .deps
-            .machine
-            .read(|replica| replica.calendar_state(replica.tenant_number(caller.tenant())?, &view.name))?;
+            .replica
+            .read(|state| state.calendar_state(state.tenant_number(caller.tenant())?, &view.name))?;
         // This node may not have applied the leader's next plan yet.
         Some(if known.until > now { known } else { view.calendar.state_at(now) })
     }
@@ -175,17 +175,16 @@ impl<'a> ScheduleService<'a> {
 
         let mut unscheduled = 0;
         let mut borrowers = BTreeMap::new();
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             let tasks =
-                replica.tenant_number(caller.tenant()).into_iter().flat_map(|it| replica.tasks_of(it, None));
+                state.tenant_number(caller.tenant()).into_iter().flat_map(|it| state.tasks_of(it, None));
             let users = tasks.filter(|task| task.rules.calendars.contains(&view.name));
             for task in users.take(usize::try_from(view.tasks).unwrap_or(usize::MAX)) {
                 unscheduled += usize::from(task.rules.timing == Timing::Unscheduled);
-                if let Some((host, loan)) =
-                    replica.loan_of(task).filter(|(_, loan)| loan.recalled_at.is_some())
+                if let Some((host, loan)) = state.loan_of(task).filter(|(_, loan)| loan.recalled_at.is_some())
                 {
                     let is_online =
-                        replica.agents().get(&(task.tenant, host.clone())).is_some_and(|it| it.is_online);
+                        state.agents().get(&(task.tenant, host.clone())).is_some_and(|it| it.is_online);
                     let until = borrowers.entry((is_online, host.clone())).or_insert(loan.until);
                     *until = loan.until.max(*until);
                 }
@@ -235,11 +234,11 @@ impl<'a> ScheduleService<'a> {
     ) -> Result<CalendarPage, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let mut items: Vec<CalendarView> = self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Vec::new() };
+        let mut items: Vec<CalendarView> = self.deps.replica.read(|state| {
+            let Some(tenant) = state.tenant_number(caller.tenant()) else { return Vec::new() };
             let follows = |name: &str| after.is_none_or(|after| name > after);
-            let following = replica.calendars().of(tenant).filter(|(name, _)| follows(name));
-            let view = |(name, stored)| CalendarView::of(replica, caller.tenant(), name, stored);
+            let following = state.calendars().of(tenant).filter(|(name, _)| follows(name));
+            let view = |(name, stored)| CalendarView::of(state, caller.tenant(), name, stored);
             following.take(limit + 1).map(view).collect()
         });
         let more = items.len() > limit;
@@ -273,22 +272,22 @@ impl<'a> ScheduleService<'a> {
     }
 
     pub(crate) fn find_calendar(self, tenant: &str, name: &str) -> Option<CalendarView> {
-        self.deps.machine.read(|replica| {
-            let stored = replica.calendars().get(replica.tenant_number(tenant)?, name)?;
-            Some(CalendarView::of(replica, tenant, &name.into(), stored))
+        self.deps.replica.read(|state| {
+            let stored = state.calendars().get(state.tenant_number(tenant)?, name)?;
+            Some(CalendarView::of(state, tenant, &name.into(), stored))
         })
     }
 }
 
 impl CalendarView {
-    fn of(replica: &ClusterState, tenant: &str, name: &Arc<str>, stored: &StoredCalendar) -> Self {
-        let tenant = replica.tenant_number(tenant);
+    fn of(state: &ClusterState, tenant: &str, name: &Arc<str>, stored: &StoredCalendar) -> Self {
+        let tenant = state.tenant_number(tenant);
         Self {
             name: name.clone(),
             calendar: stored.calendar.clone(),
             version: stored.version,
             updated_at: stored.updated_at,
-            tasks: tenant.map_or(0, |tenant| replica.calendars().users(tenant, name)),
+            tasks: tenant.map_or(0, |tenant| state.calendars().users(tenant, name)),
         }
     }
 }

@@ -130,7 +130,8 @@ impl<'a> ScheduleService<'a> {
             (None, None) => return Err(ServiceError::NoSuchTask),
         };
         let clock = LocalClock::of(&definition.trigger);
-        let calendars = |task: &Task| self.deps.machine.read(|replica| replica.calendars().named_by(task));
+        let calendars =
+            |task: &Task| self.deps.replica.read(|cluster_state| cluster_state.calendars().named_by(task));
         let searched = task.as_ref().map(|task| (task.clone(), calendars(task)));
         let search = move || {
             let mut coming = searched.map(|(task, calendars)| Fires::of(&task, calendars)).transpose()?;
@@ -153,11 +154,16 @@ impl<'a> ScheduleService<'a> {
         Ok(Explanation {
             schedule: self.describe_schedule(caller, definition),
             clock,
-            business_clock: self.deps.machine.read(|replica| replica.dating_clock(tenant, definition)),
+            business_clock: self
+                .deps
+                .replica
+                .read(|cluster_state| cluster_state.dating_clock(tenant, definition)),
             state: task.as_ref().map(|task| task.phase()),
             next,
             waits_for: task.map_or_else(Vec::new, |task| {
-                self.deps.machine.read(|replica| waits(caller, &task, fires.first().copied(), replica, now))
+                self.deps
+                    .replica
+                    .read(|cluster_state| waits(caller, &task, fires.first().copied(), cluster_state, now))
             }),
             instant,
         })
@@ -167,9 +173,9 @@ impl<'a> ScheduleService<'a> {
     #[must_use]
     pub fn describe_schedule(self, caller: &Caller, definition: &Definition) -> String {
         let mode = |name: &str| {
-            self.deps.machine.read(|replica| {
-                let tenant = replica.tenant_number(caller.tenant())?;
-                Some(replica.calendars().get(tenant, name)?.calendar.mode)
+            self.deps.replica.read(|state| {
+                let tenant = state.tenant_number(caller.tenant())?;
+                Some(state.calendars().get(tenant, name)?.calendar.mode)
             })
         };
         wording::schedule(definition, mode, |task| self.visible_name(caller, task))
@@ -238,9 +244,9 @@ impl<'a> ScheduleService<'a> {
         at: Timestamp,
     ) -> Result<Option<(FireReconciler, TaskHistory)>, ServiceError> {
         let calendars =
-            self.deps.machine.read(|replica| calendars_unchanged_since(replica.calendars(), task, at));
+            self.deps.replica.read(|state| calendars_unchanged_since(state.calendars(), task, at));
         let Some(calendars) = calendars.filter(|_| unchanged_since(task, at)) else { return Ok(None) };
-        let loan = self.deps.machine.read(|replica| replica.loan_of(task).map(|(_, loan)| loan.clone()));
+        let loan = self.deps.replica.read(|state| state.loan_of(task).map(|(_, loan)| loan.clone()));
         // A recalled loan may hold the occurrences of an earlier definition.
         if loan.as_ref().is_some_and(|loan| loan.recalled_at.is_some()) {
             return Ok(None);
@@ -303,9 +309,7 @@ impl<'a> ScheduleService<'a> {
         let mut explanation = match &history.fire {
             Some(fire) => wording::explain_occurrence(fire, history, execution.as_deref(), self.now()),
             None => wording::explain_no_occurrence(id, at, history, &|name| {
-                self.deps
-                    .machine
-                    .read(|replica| Some(replica.calendars().get(tenant, name)?.calendar.clone()))
+                self.deps.replica.read(|state| Some(state.calendars().get(tenant, name)?.calendar.clone()))
             }),
         };
         if let Some(row) = self.backfilled(tenant, id, at)? {

@@ -299,7 +299,7 @@ impl<'a> ScheduleService<'a> {
     fn find_seed(self, tenant: TenantId, hold: &PruneGuard) -> Result<Option<Seed>, ServiceError> {
         let models = &self.deps.read_models;
         let pruned_through = models.begin(tenant).sequence;
-        let copied_through = self.deps.machine.read(|replica| replica.copied_through(tenant));
+        let copied_through = self.deps.replica.read(|state| state.copied_through(tenant));
         let records = (copied_through.max(pruned_through)..).map_while(|after| {
             let page = models.events(tenant, &EventQuery { after, limit: 1, from: None, to: None });
             let page = page.map_err(|error| Failure::Files(std::io::Error::other(error.to_string())));

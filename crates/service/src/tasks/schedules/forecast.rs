@@ -92,9 +92,9 @@ impl<'a> ScheduleService<'a> {
     pub async fn forecast(self, caller: &Caller, query: &ForecastQuery) -> Result<Load, ServiceError> {
         caller.may(if query.all { Permission::AuditAllTenants } else { Permission::Read })?;
         self.await_readable(caller.consistency).await?;
-        let (tasks, calendars, own) = self.deps.machine.read(|replica| {
-            let own = (!query.all).then(|| replica.tenant_number(caller.tenant()));
-            (replica.tasks().clone(), replica.calendars().clone(), own)
+        let (tasks, calendars, own) = self.deps.replica.read(|state| {
+            let own = (!query.all).then(|| state.tenant_number(caller.tenant()));
+            (state.tasks().clone(), state.calendars().clone(), own)
         });
         let now = self.now();
         let steps = Steps::from_now(now, query.horizon, query.step);
@@ -154,7 +154,7 @@ impl<'a> ScheduleService<'a> {
         load.left_out += forecast.left_out();
         load.counts.iter_mut().zip(forecast.counts()).for_each(|(sum, count)| *sum += count);
         if let peak @ Some(_) = Peak::of(&load.steps, forecast.counts()) {
-            let name = self.deps.machine.read(|replica| replica.tenant_name(tenant).cloned());
+            let name = self.deps.replica.read(|state| state.tenant_name(tenant).cloned());
             let name = name.ok_or_else(|| ServiceError::internal("a task of a tenant without a name"))?;
             let total = forecast.counts().iter().sum();
             load.tenants.push(TenantLoad { tenant: name, total, peak });

@@ -49,15 +49,10 @@ impl<'a> ScheduleService<'a> {
     pub async fn upcoming(self, caller: &Caller, limit: usize) -> Result<Vec<Upcoming>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        let frozen = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            let disabled = replica.security().disabled_users_of(tenant).map(|(subject, _)| subject.clone());
-            Some((
-                tenant,
-                replica.tasks().clone(),
-                replica.calendars().clone(),
-                BTreeSet::from_iter(disabled),
-            ))
+        let frozen = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant())?;
+            let disabled = state.security().disabled_users_of(tenant).map(|(subject, _)| subject.clone());
+            Some((tenant, state.tasks().clone(), state.calendars().clone(), BTreeSet::from_iter(disabled)))
         });
         let Some((tenant, tasks, calendars, disabled)) = frozen else { return Ok(Vec::new()) };
         let earliest = earliest(&self, caller, &tasks, &calendars, &disabled, tenant, limit).await?;

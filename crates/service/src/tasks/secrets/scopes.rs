@@ -26,16 +26,16 @@ const REFUSALS_MAX: usize = 20;
 
 /// Decides whether an attempt on this node may decrypt a secret.
 #[must_use]
-pub fn secret_guard(machine: Arc<LocalReplica>) -> SecretGuard {
+pub fn secret_guard(replica: Arc<LocalReplica>) -> SecretGuard {
     Arc::new(move |order, name| {
-        let stored = machine.read(|replica| {
-            Some(replica.for_attempts_of(&order.tenant).execution(order.execution)?.definition.clone())
+        let stored = replica.read(|state| {
+            Some(state.for_attempts_of(&order.tenant).execution(order.execution)?.definition.clone())
         });
         let stored = stored.ok_or("the execution has ended")?;
         let author = stored.open_definition().map_err(|error| error.to_string())?.author;
-        machine.read(|replica| {
+        replica.read(|state| {
             check_stored(
-                replica.for_attempts_of(&order.tenant),
+                state.for_attempts_of(&order.tenant),
                 &order.tenant,
                 &order.owner,
                 author.as_deref(),
@@ -47,26 +47,26 @@ pub fn secret_guard(machine: Arc<LocalReplica>) -> SecretGuard {
 
 /// Checks that a stored task may use a secret now.
 fn check_stored(
-    replica: &ClusterState,
+    state: &ClusterState,
     tenant: &str,
     owner: &str,
     author: Option<&Author>,
     name: &str,
 ) -> Result<(), String> {
-    let scope = scope_of(replica, tenant, name);
+    let scope = scope_of(state, tenant, name);
     match author {
         // A label key's task from before format 15 keeps the secrets that have no scope.
         None if scope.is_empty() => Ok(()),
         Some(author) if *author.subject != *owner => {
-            let tenant = replica.tenant_number(tenant);
+            let tenant = state.tenant_number(tenant);
             let is_disabled =
-                tenant.is_some_and(|tenant| replica.security().is_disabled(tenant, &author.subject));
+                tenant.is_some_and(|tenant| state.security().is_disabled(tenant, &author.subject));
             if is_disabled && !scope.is_empty() {
                 return Err(format!("`{}`, who last saved the task, is disabled or revoked", author.subject));
             }
             check(&scope, author, name)
         }
-        None | Some(_) => check(&scope, &current_owner(replica, tenant, owner, author), name),
+        None | Some(_) => check(&scope, &current_owner(state, tenant, owner, author), name),
     }
 }
 
@@ -87,15 +87,15 @@ fn check(scope: &SecretScope, user: &Author, name: &str) -> Result<(), String> {
 }
 
 /// A secret that does not exist has no scope, so a label key cannot find out which ones do.
-fn scope_of(replica: &ClusterState, tenant: &str, name: &str) -> SecretScope {
-    let secret = replica.tenant_number(tenant).and_then(|tenant| replica.security().secret(tenant, name));
+fn scope_of(state: &ClusterState, tenant: &str, name: &str) -> SecretScope {
+    let secret = state.tenant_number(tenant).and_then(|tenant| state.security().secret(tenant, name));
     secret.map(|secret| secret.scope.clone()).unwrap_or_default()
 }
 
 /// A task's owner, with the labels of its grant and the current label limit of its API key.
-fn current_owner(replica: &ClusterState, tenant: &str, owner: &str, author: Option<&Author>) -> Author {
-    let mut labels = key_of(replica, tenant, owner).map(|key| key.limits.labels.clone()).unwrap_or_default();
-    for label in granted_labels(replica, tenant, owner, author) {
+fn current_owner(state: &ClusterState, tenant: &str, owner: &str, author: Option<&Author>) -> Author {
+    let mut labels = key_of(state, tenant, owner).map(|key| key.limits.labels.clone()).unwrap_or_default();
+    for label in granted_labels(state, tenant, owner, author) {
         if !labels.contains(&label) {
             labels.push(label);
         }
@@ -123,10 +123,7 @@ impl SecretService<'_> {
     /// secrets saves on the owner's behalf, and so can edit a team's task without being listed.
     pub(crate) fn secret_user(self, caller: &Caller, owner: &str, previous: Option<&Author>) -> Author {
         if caller.principal.subject != owner && manages_secrets(caller) {
-            return self
-                .deps
-                .machine
-                .read(|replica| current_owner(replica, caller.tenant(), owner, previous));
+            return self.deps.replica.read(|state| current_owner(state, caller.tenant(), owner, previous));
         }
         caller.as_secret_user()
     }
@@ -155,9 +152,9 @@ impl SecretService<'_> {
         }
         // A channel is not checked again, so it must not wait for a secret that may be created with a scope.
         let exists = |name: &&str| {
-            self.deps.machine.read(|replica| {
-                let tenant = replica.tenant_number(caller.tenant());
-                tenant.is_some_and(|tenant| replica.security().secret(tenant, name).is_some())
+            self.deps.replica.read(|state| {
+                let tenant = state.tenant_number(caller.tenant());
+                tenant.is_some_and(|tenant| state.security().secret(tenant, name).is_some())
             })
         };
         if let Some(name) = secrets_named(channels).into_iter().find(|name| !exists(name)) {
@@ -177,7 +174,7 @@ impl SecretService<'_> {
         let mut errors = Vec::new();
         for (pointer, text) in places {
             for name in secrets_named(text).into_iter().filter(|name| checked.insert(*name)) {
-                let scope = self.deps.machine.read(|replica| scope_of(replica, tenant, name));
+                let scope = self.deps.replica.read(|state| scope_of(state, tenant, name));
                 if let Err(detail) = check(&scope, user, name) {
                     errors.push(ValidationError { pointer: pointer.clone(), detail });
                 }
@@ -195,7 +192,7 @@ impl SecretService<'_> {
         let texts = texts_with_secrets(&stored.action);
         let mut names = texts.iter().flat_map(|(_, text)| secrets_named(text));
         names.all(|name| {
-            self.deps.machine.read(|replica| check_stored(replica, tenant, owner, author, name)).is_ok()
+            self.deps.replica.read(|state| check_stored(state, tenant, owner, author, name)).is_ok()
         })
     }
 }

@@ -67,12 +67,12 @@ pub(crate) fn place<'a>(tenant: &'a str, name: &'a str) -> [&'a str; 3] {
 
 /// Decrypts stored secrets for attempts on this node.
 #[must_use]
-pub fn secret_source(machine: Arc<LocalReplica>, vault: Vault) -> SecretSource {
+pub fn secret_source(replica: Arc<LocalReplica>, vault: Vault) -> SecretSource {
     Arc::new(move |tenant, name| {
-        let value = machine.read(|replica| {
-            let replica = replica.for_attempts_of(tenant);
-            let tenant = replica.tenant_number(tenant)?;
-            Some(replica.security().secret(tenant, name)?.value.clone())
+        let value = replica.read(|state| {
+            let state = state.for_attempts_of(tenant);
+            let tenant = state.tenant_number(tenant)?;
+            Some(state.security().secret(tenant, name)?.value.clone())
         });
         let value = value.ok_or("no secret has this name; create it with `escapement secret put`")?;
         vault.open(&place(tenant, name), &value).map_err(|locked| locked.to_string())
@@ -134,9 +134,9 @@ impl<'a> SecretService<'a> {
     pub async fn secrets(self, caller: &Caller) -> Result<Vec<SecretView>, ServiceError> {
         caller.may(Permission::ManageSecrets)?;
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let secrets = tenant.into_iter().flat_map(|tenant| replica.security().secrets_of(tenant));
+        Ok(self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let secrets = tenant.into_iter().flat_map(|tenant| state.security().secrets_of(tenant));
             let secrets = secrets.filter(|(name, _)| !name.starts_with(KEY_PREFIX));
             secrets.map(|(name, stored)| SecretView::of(name, stored)).collect()
         }))
@@ -157,9 +157,9 @@ impl<'a> SecretService<'a> {
     }
 
     pub(crate) fn find_secret(self, caller: &Caller, name: &str) -> Option<SecretView> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            Some(SecretView::of(&name.into(), replica.security().secret(tenant, name)?))
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant())?;
+            Some(SecretView::of(&name.into(), state.security().secret(tenant, name)?))
         })
     }
 }

@@ -207,11 +207,7 @@ impl<'a> TimerService<'a> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
         let tenant = self.require_task(caller, task).await?.tenant;
-        Ok(self
-            .deps
-            .machine
-            .read(|replica| replica.pending_timers(tenant, task).map(read))
-            .unwrap_or_default())
+        Ok(self.deps.replica.read(|state| state.pending_timers(tenant, task).map(read)).unwrap_or_default())
     }
 
     async fn read_current_timer(

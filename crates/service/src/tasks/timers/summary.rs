@@ -40,12 +40,12 @@ impl<'a> TimerService<'a> {
     ) -> Result<(Vec<TaskId>, bool), ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return (Vec::new(), false) };
-            let pending = replica.timers_of(tenant).skip_while(|(id, _)| Some(*id) <= after);
+        Ok(self.deps.replica.read(|state| {
+            let Some(tenant) = state.tenant_number(caller.tenant()) else { return (Vec::new(), false) };
+            let pending = state.timers_of(tenant).skip_while(|(id, _)| Some(*id) <= after);
             let pending =
-                pending.filter_map(|(id, _)| replica.task(tenant, id)).filter(|task| caller.reaches(task));
-            let mut tasks = replica.tasks_of(tenant, after);
+                pending.filter_map(|(id, _)| state.task(tenant, id)).filter(|task| caller.reaches(task));
+            let mut tasks = state.tasks_of(tenant, after);
             let scanned = tasks
                 .by_ref()
                 .take(SCANNED_TASKS_MAX)
@@ -61,13 +61,13 @@ impl<'a> TimerService<'a> {
     /// [`ServiceError`]: denied.
     pub fn summary(self, caller: &Caller, task: TaskId) -> Result<Option<TimerSummary>, ServiceError> {
         caller.may_on_some_tasks(Permission::Read)?;
-        Ok(self.deps.machine.read(|replica| {
-            let task = replica.task(replica.tenant_number(caller.tenant())?, task)?;
-            let pending = replica.pending_timers(task.tenant, task.id);
+        Ok(self.deps.replica.read(|state| {
+            let task = state.task(state.tenant_number(caller.tenant())?, task)?;
+            let pending = state.pending_timers(task.tenant, task.id);
             (task.rules.has_timers && caller.reaches(task)).then(|| TimerSummary {
                 pending: pending.map_or(0, |pending| pending.count()),
                 next_at: pending.and_then(|pending| pending.first()).map(|timer| timer.id().at),
-                obstacle: replica.timer_obstacle(task),
+                obstacle: state.timer_obstacle(task),
             })
         }))
     }

@@ -55,9 +55,9 @@ pub struct AgentProblem {
 }
 
 impl AgentView {
-    fn of(replica: &ClusterState, tenant: Option<TenantId>, name: &Arc<str>, agent: &Arc<Agent>) -> Self {
+    fn of(state: &ClusterState, tenant: Option<TenantId>, name: &Arc<str>, agent: &Arc<Agent>) -> Self {
         let attempts = agent.held.iter().filter_map(|(execution, held)| {
-            let open = replica.execution(*execution).filter(|open| Some(open.tenant) == tenant)?;
+            let open = state.execution(*execution).filter(|open| Some(open.tenant) == tenant)?;
             Some(AgentAttemptView {
                 task: open.task,
                 execution: *execution,
@@ -65,7 +65,7 @@ impl AgentView {
             })
         });
         let is_drained_node =
-            is_node_host(name) && replica.drained().iter().any(|node| node_host(*node) == *name);
+            is_node_host(name) && state.drained().iter().any(|node| node_host(*node) == *name);
         Self {
             name: name.clone(),
             agent: agent.clone(),
@@ -84,12 +84,12 @@ impl<'a> AgentService<'a> {
     pub async fn agents(self, caller: &Caller) -> Result<Vec<AgentView>, ServiceError> {
         caller.may(Permission::ReadAgents)?;
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
+        Ok(self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
             let owners =
                 tenant.filter(|tenant| *tenant != TenantId::CLUSTER).into_iter().chain([TenantId::CLUSTER]);
-            let hosts = owners.flat_map(|owner| replica.agents().of(owner));
-            hosts.map(|(name, agent)| AgentView::of(replica, tenant, name, agent)).collect()
+            let hosts = owners.flat_map(|owner| state.agents().of(owner));
+            hosts.map(|(name, agent)| AgentView::of(state, tenant, name, agent)).collect()
         }))
     }
 
@@ -107,9 +107,9 @@ impl<'a> AgentService<'a> {
     /// Why an agent gets no work or needs attention, beyond being offline or drained. The caller has read the agent.
     #[must_use]
     pub fn problems(self, caller: &Caller, name: &Arc<str>) -> Vec<AgentProblem> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant()).unwrap_or(TenantId::CLUSTER);
-            let Some(instances) = replica.instances(&agent_id(tenant, name)) else { return Vec::new() };
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant()).unwrap_or(TenantId::CLUSTER);
+            let Some(instances) = state.instances(&agent_id(tenant, name)) else { return Vec::new() };
             let problems = [
                 instances.obstacle().map(|obstacle| ("blocked", obstacle.to_string())),
                 instances
@@ -165,7 +165,7 @@ impl<'a> AgentService<'a> {
     #[must_use]
     pub fn drain_terms(self, caller: &Caller, name: &Arc<str>) -> PauseTerms {
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return PauseTerms::NONE };
-        self.deps.machine.read(|replica| replica.agents().drain_terms(&(tenant, name.clone())).clone())
+        self.deps.replica.read(|state| state.agents().drain_terms(&(tenant, name.clone())).clone())
     }
 
     /// Replaces an agent's labels.
@@ -200,11 +200,11 @@ impl<'a> AgentService<'a> {
     }
 
     fn agent_view(self, caller: &Caller, name: &str) -> Result<AgentView, ServiceError> {
-        let found = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
+        let found = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
             // A tenant that has stored nothing yet has no number, and sees only the nodes.
             let id = agent_id(tenant.unwrap_or(TenantId::CLUSTER), &name.into());
-            replica.agents().get(&id).map(|agent| AgentView::of(replica, tenant, &id.1, agent))
+            state.agents().get(&id).map(|agent| AgentView::of(state, tenant, &id.1, agent))
         });
         found.ok_or_else(|| Rejection::Agent(AgentRejection::NoSuchAgent, Since).into())
     }

@@ -61,9 +61,9 @@ impl<'a> AgentService<'a> {
         caller.may(Permission::ManageAgents)?;
         self.await_readable(caller.consistency).await?;
         let now = self.now();
-        Ok(self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant());
-            let tokens = tenant.into_iter().flat_map(|tenant| replica.agents().tokens_of(tenant));
+        Ok(self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let tokens = tenant.into_iter().flat_map(|tenant| state.agents().tokens_of(tenant));
             let valid = tokens.filter(|(_, token)| token.expires_at > now);
             valid.map(|(id, token)| (id.clone(), token.clone())).collect()
         }))

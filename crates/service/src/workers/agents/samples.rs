@@ -63,8 +63,8 @@ impl<'a> AgentService<'a> {
     pub async fn samples(self, caller: &Caller) -> BTreeMap<Arc<str>, HostSample> {
         let tenant = self.tenant_number(caller.tenant()).unwrap_or(TenantId::CLUSTER);
         let mut found = self.deps.cluster.samples(SampleQuery::Tenant(tenant)).await;
-        self.deps.machine.read(|replica| {
-            found.retain(|host, _| replica.agents().get(host).is_some_and(|agent| !agent.is_revoked));
+        self.deps.replica.read(|state| {
+            found.retain(|host, _| state.agents().get(host).is_some_and(|agent| !agent.is_revoked));
         });
         found.into_iter().map(|((_, name), (_, sample))| (name, sample)).collect_tree()
     }
@@ -78,8 +78,8 @@ impl<'a> AgentService<'a> {
             _ => return None,
         };
         // The processes of a container are not below its engine's client.
-        let is_program = self.deps.machine.read(|replica| {
-            replica
+        let is_program = self.deps.replica.read(|state| {
+            state
                 .execution(row.id)
                 .is_some_and(|it| matches!(it.rules.requirement.work(), Requirement::Process(_)))
         });
@@ -97,11 +97,11 @@ impl<'a> AgentService<'a> {
         let samples = self.deps.cluster.samples(SampleQuery::All).await;
 
         let mut found = DependentAgents::default();
-        self.deps.machine.read(|replica| {
+        self.deps.replica.read(|state| {
             for (id, agent) in
-                replica.agents().iter().filter(|(id, it)| id.0 != TenantId::CLUSTER && !it.is_revoked)
+                state.agents().iter().filter(|(id, it)| id.0 != TenantId::CLUSTER && !it.is_revoked)
             {
-                let name = || format!("{}/{}", replica.tenant_name(id.0).map_or("", |it| it), id.1);
+                let name = || format!("{}/{}", state.tenant_name(id.0).map_or("", |it| it), id.1);
                 match samples.get(id).map(|(_, sample)| &sample.addresses) {
                     Some(known) if known.iter().any(|address| staying.contains(address)) => {}
                     Some(known) if known.iter().any(|address| address == leaving) => {

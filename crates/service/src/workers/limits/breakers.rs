@@ -39,10 +39,10 @@ impl<'a> LimitService<'a> {
     pub async fn breakers(self, caller: &Caller) -> Result<Vec<BreakerView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Vec::new() };
-            let known = replica.queue().breakers_of(tenant);
-            known.map(|(target, known)| BreakerView::of(replica, tenant, target, known)).collect()
+        Ok(self.deps.replica.read(|state| {
+            let Some(tenant) = state.tenant_number(caller.tenant()) else { return Vec::new() };
+            let known = state.queue().breakers_of(tenant);
+            known.map(|(target, known)| BreakerView::of(state, tenant, target, known)).collect()
         }))
     }
 
@@ -74,10 +74,10 @@ impl<'a> LimitService<'a> {
     }
 
     fn find_breaker(self, caller: &Caller, target: &str) -> BreakerView {
-        let found = self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            let known = replica.queue().breaker(tenant, target)?;
-            Some(BreakerView::of(replica, tenant, &target.into(), known))
+        let found = self.deps.replica.read(|cluster_state| {
+            let tenant = cluster_state.tenant_number(caller.tenant())?;
+            let known = cluster_state.queue().breaker(tenant, target)?;
+            Some(BreakerView::of(cluster_state, tenant, &target.into(), known))
         });
         found.unwrap_or_else(|| BreakerView {
             target: target.into(),
@@ -90,13 +90,13 @@ impl<'a> LimitService<'a> {
 }
 
 impl BreakerView {
-    fn of(replica: &ClusterState, tenant: TenantId, target: &Arc<str>, known: &Breaker) -> Self {
+    fn of(cluster_state: &ClusterState, tenant: TenantId, target: &Arc<str>, known: &Breaker) -> Self {
         Self {
             target: target.clone(),
             state: known.state,
             failures: known.failures,
             changed_at: Some(known.changed_at),
-            waiting: replica.queue().waiting_for_target(tenant, target),
+            waiting: cluster_state.queue().waiting_for_target(tenant, target),
         }
     }
 

@@ -132,10 +132,10 @@ impl<'a> LimitService<'a> {
     pub async fn gates(self, caller: &Caller, kind: GateKind) -> Result<Vec<GateView>, ServiceError> {
         caller.may(Permission::Read)?;
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Vec::new() };
-            let gates = replica.queue().limits(tenant).filter(|(gate, _)| kind.has(gate));
-            gates.map(|(gate, state)| GateView::of(replica, tenant, gate, state, self.now())).collect()
+        Ok(self.deps.replica.read(|cluster_state| {
+            let Some(tenant) = cluster_state.tenant_number(caller.tenant()) else { return Vec::new() };
+            let gates = cluster_state.queue().limits(tenant).filter(|(gate, _)| kind.has(gate));
+            gates.map(|(gate, state)| GateView::of(cluster_state, tenant, gate, state, self.now())).collect()
         }))
     }
 
@@ -150,27 +150,27 @@ impl<'a> LimitService<'a> {
     }
 
     fn find_gate(self, caller: &Caller, gate: &ConcurrencyLimit) -> Option<GateView> {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(caller.tenant())?;
-            let state = replica.queue().limit(tenant, gate)?;
-            Some(GateView::of(replica, tenant, gate, state, self.now()))
+        self.deps.replica.read(|cluster_state| {
+            let tenant = cluster_state.tenant_number(caller.tenant())?;
+            let state = cluster_state.queue().limit(tenant, gate)?;
+            Some(GateView::of(cluster_state, tenant, gate, state, self.now()))
         })
     }
 }
 
 impl GateView {
     fn of(
-        replica: &ClusterState,
+        cluster_state: &ClusterState,
         tenant: TenantId,
         gate: &ConcurrencyLimit,
         state: &LimitState,
         now: Timestamp,
     ) -> Self {
         let claimant = |execution: ExecutionId| {
-            let open = replica.execution(execution)?;
+            let open = cluster_state.execution(execution)?;
             Some(Claimant { execution, task: open.task, share: gate.share_of(open)? })
         };
-        let (waiting, waiters) = replica.queue().waiting_at(tenant, gate);
+        let (waiting, waiters) = cluster_state.queue().waiting_at(tenant, gate);
         let mut waiters: Vec<(u64, ExecutionId)> = waiters.collect();
         if waiters.len() > SHOWN_MAX {
             // There may be very many waiters, so only sort those that are shown.
@@ -191,7 +191,7 @@ impl GateView {
             version: state.version,
             updated_at: state.updated_at,
             tasks: match gate {
-                ConcurrencyLimit::Pool(name) => replica.pool_users(tenant, name),
+                ConcurrencyLimit::Pool(name) => cluster_state.pool_users(tenant, name),
                 ConcurrencyLimit::Label(_) | ConcurrencyLimit::Queue(_) | ConcurrencyLimit::Tenant => 0,
             },
         }

@@ -59,20 +59,20 @@ pub struct MemoryView {
     pub accounts: Vec<(Arc<str>, MemoryUsage)>,
 }
 
-fn view(replica: &ClusterState, caller: &Caller) -> MemoryView {
+fn view(state: &ClusterState, caller: &Caller) -> MemoryView {
     let sees_all = caller.may(Permission::ManageCluster).is_ok();
     let mut accounts = Vec::new();
-    for (number, tenant) in (0..).map(TenantId).zip(replica.tenants()).skip(1) {
-        if (sees_all || *tenant.name == *caller.tenant()) && !replica.is_gone(number) {
-            accounts.push((tenant.name.clone(), replica.memory_usage(Some(number))));
+    for (number, tenant) in (0..).map(TenantId).zip(state.tenants()).skip(1) {
+        if (sees_all || *tenant.name == *caller.tenant()) && !state.is_gone(number) {
+            accounts.push((tenant.name.clone(), state.memory_usage(Some(number))));
         }
     }
     accounts.retain(|(name, _)| escapement_domain::tenants::shard::original_of(name).is_none());
     accounts.sort_unstable_by_key(|(_, usage)| Reverse(usage.total()));
     accounts.truncate(ACCOUNTS_LISTED_MAX);
 
-    let used_bytes = replica.memory_usage(None).total();
-    MemoryView { settings: replica.memory_settings(), limits: replica.memory_limits(), used_bytes, accounts }
+    let used_bytes = state.memory_usage(None).total();
+    MemoryView { settings: state.memory_settings(), limits: state.memory_limits(), used_bytes, accounts }
 }
 
 impl<'a> LimitService<'a> {
@@ -84,7 +84,7 @@ impl<'a> LimitService<'a> {
     pub async fn memory(self, caller: &Caller) -> Result<MemoryView, ServiceError> {
         caller.may(Permission::Read).or_else(|_| caller.may(Permission::ManageCluster))?;
         self.await_readable(caller.consistency).await?;
-        Ok(self.deps.machine.read(|replica| view(replica, caller)))
+        Ok(self.deps.replica.read(|state| view(state, caller)))
     }
 
     /// Replaces the memory settings.
@@ -100,7 +100,7 @@ impl<'a> LimitService<'a> {
         caller.may(Permission::ManageCluster)?;
         self.execute(caller, Intent::Shared(Request::Memory(MemoryRequest::Configure(settings), Since)))
             .await?;
-        Ok(self.deps.machine.read(|replica| view(replica, caller)))
+        Ok(self.deps.replica.read(|state| view(state, caller)))
     }
 
     /// Submits a node's own request about memory.
@@ -118,16 +118,18 @@ impl<'a> LimitService<'a> {
 
     /// A warning for each high account that the caller may see.
     pub(crate) fn memory_warnings(self, caller: &Caller) -> Vec<String> {
-        self.deps.machine.read(|replica| {
-            let MemoryView { settings, accounts, .. } = view(replica, caller);
+        self.deps.replica.read(|cluster_state| {
+            let MemoryView { settings, accounts, .. } = view(cluster_state, caller);
             let tenants = accounts.iter().take(ACCOUNTS_WARNED_MAX).filter_map(|(name, _)| {
-                let own = replica.high_account(replica.tenant_number(name)).filter(|it| !it.is_cluster)?;
+                let own = cluster_state
+                    .high_account(cluster_state.tenant_number(name))
+                    .filter(|it| !it.is_cluster)?;
                 Some((format!("tenant {name}"), own))
             });
 
             let mut warnings = Vec::new();
             for (name, pressure) in
-                tenants.chain(replica.high_account(None).map(|it| ("the cluster".into(), it)))
+                tenants.chain(cluster_state.high_account(None).map(|it| ("the cluster".into(), it)))
             {
                 let state = match (settings.is_enforced, pressure.used_bytes >= pressure.limit_bytes) {
                     (true, true) => "has reached its memory limit, and refuses new work",

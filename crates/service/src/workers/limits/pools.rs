@@ -101,8 +101,8 @@ impl<'a> LimitService<'a> {
 
     fn pool_with_same_variable(self, caller: &Caller, name: &str) -> Option<String> {
         let variable = member_variable(name);
-        self.deps.machine.read(|replica| {
-            let mut limits = replica.queue().limits(replica.tenant_number(caller.tenant())?);
+        self.deps.replica.read(|cluster_state| {
+            let mut limits = cluster_state.queue().limits(cluster_state.tenant_number(caller.tenant())?);
             limits.find_map(|(limit, state)| {
                 let ConcurrencyLimit::Pool(other) = limit else { return None };
                 let is_twin =

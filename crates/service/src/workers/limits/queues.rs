@@ -84,12 +84,12 @@ impl<'a> LimitService<'a> {
         let now = self.now();
 
         let mut found = Vec::new();
-        self.deps.machine.read(|replica| {
-            for (number, tenant) in (0..).zip(replica.tenants()) {
+        self.deps.replica.read(|state| {
+            for (number, tenant) in (0..).zip(state.tenants()) {
                 if !(sees_all || (sees_own && *tenant.name == *caller.tenant())) {
                     continue;
                 }
-                for queue in replica.queue_metrics(TenantId(number), None, now) {
+                for queue in state.queue_metrics(TenantId(number), None, now) {
                     if *queue.name != *PING_QUEUE && caller.reaches_queue(&queue.name) {
                         found.push((tenant.name.clone(), queue));
                     }
@@ -130,9 +130,9 @@ impl<'a> LimitService<'a> {
 
         let requirement = Requirement::Queue(name.into());
         let now = self.now();
-        let history = self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Vec::new() };
-            for open in replica.leased() {
+        let history = self.deps.replica.read(|state| {
+            let Some(tenant) = state.tenant_number(caller.tenant()) else { return Vec::new() };
+            for open in state.leased() {
                 if open.tenant == tenant
                     && open.rules.requirement == requirement
                     && let Some(Holder::Outside { worker, .. }) = open.grant().map(|grant| &grant.holder)
@@ -145,7 +145,7 @@ impl<'a> LimitService<'a> {
                     }
                 }
             }
-            replica.queue_history(tenant, name, now)
+            state.queue_history(tenant, name, now)
         });
         Ok(QueueDetails { history, workers: workers.into_values().collect() })
     }
@@ -207,9 +207,9 @@ impl<'a> LimitService<'a> {
 
     fn find_queues(self, caller: &Caller, only: Option<&str>) -> Vec<QueueMetrics> {
         let now = self.now();
-        self.deps.machine.read(|replica| {
-            let Some(tenant) = replica.tenant_number(caller.tenant()) else { return Vec::new() };
-            replica.queue_metrics(tenant, only, now)
+        self.deps.replica.read(|state| {
+            let Some(tenant) = state.tenant_number(caller.tenant()) else { return Vec::new() };
+            state.queue_metrics(tenant, only, now)
         })
     }
 }

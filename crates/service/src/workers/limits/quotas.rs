@@ -64,12 +64,12 @@ impl<'a> LimitService<'a> {
             caller.may(Permission::Read)?;
         }
         self.await_readable(caller.consistency).await?;
-        let tenants: Vec<_> = self.deps.machine.read(|replica| {
-            let known = (0..).map(TenantId).zip(replica.tenants());
+        let tenants: Vec<_> = self.deps.replica.read(|state| {
+            let known = (0..).map(TenantId).zip(state.tenants());
             let is_visible = |(number, name): (TenantId, &str)| {
-                let is_own = name == caller.tenant() && replica.quota(number) != Quota::default();
+                let is_own = name == caller.tenant() && state.quota(number) != Quota::default();
                 let is_tenant = name != CLUSTER_TENANT && original_of(name).is_none();
-                is_tenant && !replica.is_gone(number) && (all || is_own)
+                is_tenant && !state.is_gone(number) && (all || is_own)
             };
             let visible = known.filter(|(number, tenant)| is_visible((*number, &tenant.name)));
             visible.map(|(number, tenant)| (number, tenant.name.clone())).collect()
@@ -84,13 +84,13 @@ impl<'a> LimitService<'a> {
 
     async fn quota_view(self, number: TenantId, tenant: Arc<str>) -> Result<QuotaView, ServiceError> {
         let uploaded_bytes: u64 = self.stored_uploads(number).await?.values().sum();
-        Ok(self.deps.machine.read(|replica| {
-            let used = replica.used(number);
+        Ok(self.deps.replica.read(|state| {
+            let used = state.used(number);
             QuotaView {
                 tenant,
-                quota: replica.quota(number),
+                quota: state.quota(number),
                 tasks: used.tasks,
-                fires_this_minute: replica.queue().begun_in_minute(number, self.now()),
+                fires_this_minute: state.queue().begun_in_minute(number, self.now()),
                 open_executions: used.open_executions,
                 stored_bytes: self.deps.read_models.stored_bytes(number) + uploaded_bytes,
             }

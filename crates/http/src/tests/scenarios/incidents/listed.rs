@@ -30,7 +30,7 @@ fn join_host(api: &Client, name: &str) {
 }
 
 fn set_online(api: &Client, name: &str, is_online: bool) {
-    let tenant = api.node().machine.read(|replica| replica.tenant_number("acme")).expect("a tenant");
+    let tenant = api.node().replica.read(|state| state.tenant_number("acme")).expect("a tenant");
     let request = AgentRequest::SetOnline(vec![((tenant, name.into()), is_online)]);
     api.node().scheduler(Request::Agent(request, codec::Since)).outcome.expect("accepted");
 }
@@ -44,7 +44,7 @@ fn fail_night(api: &Client, task: &str) -> Timestamp {
 /// Runs the notification as the leader does, while time passes, until it has sent a message of a type.
 fn await_message(api: &Client, event: &str) -> Message {
     let node = api.node();
-    let tenant = node.machine.read(|replica| replica.tenant_number("acme")).expect("a tenant");
+    let tenant = node.replica.read(|state| state.tenant_number("acme")).expect("a tenant");
     let sent = async {
         loop {
             if let Some(message) = node.messages.sent.lock().iter().find(|it| it.event == event) {
@@ -85,11 +85,11 @@ fn a_run_that_waits_for_a_worker_and_the_nights_behind_it_are_one_incident() {
     api.pass(DAY_MS);
     assert_eq!(incidents(&api), ["reindex waiting"]);
 
-    let head = api.node().machine.applied();
+    let head = api.node().replica.applied();
     api.system
         .block_on(api.node().service.notification_service().observe_now("acme", ON_CALL))
         .expect("read");
-    assert_eq!(api.node().machine.applied(), head, "an unchanged list costs no command");
+    assert_eq!(api.node().replica.applied(), head, "an unchanged list costs no command");
 
     // The cause is gone, but the skipped nights are still to be done.
     succeed(&api, &lease(&api, "serach", &json!({ "worker": "w" }))[0]);

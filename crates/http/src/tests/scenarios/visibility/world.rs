@@ -289,10 +289,10 @@ impl World {
         self.admin.pass(1_000);
         node.advance(61_000);
         let now = node.service.now();
-        let requests = node.machine.read(|replica| {
-            let steps = replica.executions().values().filter(|open| open.id.is_step());
+        let requests = node.replica.read(|state| {
+            let steps = state.executions().values().filter(|open| open.id.is_step());
             let waits = steps.flat_map(|open| open.waits().map(move |(_, wait)| (open.id, wait)));
-            let risks = replica.deadlines_at_risk(None, now).risks;
+            let risks = state.deadlines_at_risk(None, now).risks;
             [Request::WaitsOver(waits.collect()), DateRequest::Warn(risks).into()]
         });
         for request in requests {
@@ -322,8 +322,8 @@ impl World {
         let trigger = json!({ "type": "after", "tasks": hidden, "by": "order" });
         self.add(None, "after-all", with(job(None, "idle"), json!({ "trigger": trigger })));
 
-        let definitions = self.admin.node().machine.read(|replica| {
-            let tasks = replica.tasks().iter().filter(|task| self.relation(&task.id.to_string()).is_some());
+        let definitions = self.admin.node().replica.read(|state| {
+            let tasks = state.tasks().iter().filter(|task| self.relation(&task.id.to_string()).is_some());
             Vec::from_iter(tasks.map(|task| task.definition.open_definition().expect("a definition")))
         });
         let missing = kinds::missing_from(&definitions);

@@ -60,8 +60,8 @@ async fn a_backup_holds_the_state_and_its_events() {
     let contents = contents(&node).await;
     // Changes after the freeze are excluded, even if they precede the first write.
     let ada = caller("ada", "acme", &[Role::Editor]);
-    let (index, hash) = node.machine.read(|state| (node.machine.applied(), state.state_hash()));
-    let task = node.machine.read(|state| state.tasks().iter().next().map(|task| task.id)).expect("a task");
+    let (index, hash) = node.replica.read(|state| (node.replica.applied(), state.state_hash()));
+    let task = node.replica.read(|state| state.tasks().iter().next().map(|task| task.id)).expect("a task");
     node.service.task_service().start_job(&ada, task, None).await.expect("started");
     let mut bytes = Vec::new();
     contents.write_to(&mut bytes).expect("memory");
@@ -179,7 +179,7 @@ async fn a_scheduled_backup_that_fails_its_verification_replaces_no_other() {
         Ok(records)
     });
     let hold = node.projections.log().hold();
-    let broken = Contents::freeze("test", node.service.now(), &node.machine, modified, hold).under(key());
+    let broken = Contents::freeze("test", node.service.now(), &node.replica, modified, hold).under(key());
     rotation.take(broken, &Default::default()).expect_err("a hash does not match");
 
     let left: Vec<_> =
@@ -192,7 +192,7 @@ async fn an_unreadable_compaction_snapshot_fails_the_verification_and_an_encrypt
     let node = node(0).await;
     let directory = tempfile::tempdir().expect("a directory");
     let files = std::sync::Arc::new(escapement_store::DiskFiles::below(directory.path()));
-    let head = node.machine.read(|state| state.tenants()[0].head);
+    let head = node.replica.read(|state| state.tenants()[0].head);
     let mut header = SnapshotHeader::default();
     header.chains.push(SnapshotChain { tenant: CLUSTER_TENANT.into(), begin: head, head });
     let header = escapement_base::codec::encode(&header);
@@ -200,10 +200,10 @@ async fn an_unreadable_compaction_snapshot_fails_the_verification_and_an_encrypt
     base.put(&[&(header.len() as u64).to_be_bytes()[..], &header, b"no state"].concat()).expect("written");
     base.publish().expect("its header is valid");
     let log = EventLog::open(files).expect("opens");
-    node.projections.wait_folded(node.machine.applied()).await.expect("folded");
+    node.projections.wait_folded(node.replica.applied()).await.expect("folded");
     let contents = || {
         let events = super::events_of(crate::ReadModels::new(node.projections.clone()));
-        Contents::freeze("test", node.service.now(), &node.machine, events, log.hold())
+        Contents::freeze("test", node.service.now(), &node.replica, events, log.hold())
     };
 
     let mut bytes = Vec::new();

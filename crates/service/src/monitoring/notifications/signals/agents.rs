@@ -143,11 +143,7 @@ impl Translator<'_> {
         }
 
         if self.has_incident(&subject)
-            && !self
-                .service
-                .deps
-                .machine
-                .read(|replica| replica.has_declined_jobs(record.header.tenant, task))
+            && !self.service.deps.replica.read(|state| state.has_declined_jobs(record.header.tenant, task))
         {
             let reason = "the jobs that workers handed back have ended".into();
             let detail = Detail { event: "IncidentResolved".into(), reason, ..self.detail(record) };

@@ -310,7 +310,7 @@ impl Translator<'_> {
             && !is_own
             && follows_list(subject)
             && (!has_no_event(subject.kind)
-                || self.service.deps.machine.supports(Capability::ListedIncidents))
+                || self.service.deps.replica.supports(Capability::ListedIncidents))
             && subject.task.is_none_or(|task| self.task_name(task).is_some())
     }
 
@@ -367,7 +367,7 @@ impl Translator<'_> {
             }
             // The list has a deadline only once it has passed, and only until the run fails.
             IncidentKind::Overdue => {
-                let is_open = |id| self.service.deps.machine.read(|replica| replica.execution(id).is_some());
+                let is_open = |id| self.service.deps.replica.read(|state| state.execution(id).is_some());
                 backed.contains(&Subject { kind: IncidentKind::Failure, ..subject.clone() })
                     || open.detail.execution.map_or(!is_resolved, is_open)
             }

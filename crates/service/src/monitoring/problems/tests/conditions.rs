@@ -49,7 +49,7 @@ async fn an_attempt_that_is_out_of_contact_is_an_effect_of_its_offline_host() {
     scene.join("web-1").await;
     let task = scene.create("patch", json!({ "action": http(), "hosts": { "names": ["web-1"] } })).await;
     let run = scene.run(task).await;
-    let token = scene.node.machine.read(|replica| Some(replica.execution(run)?.grant()?.token));
+    let token = scene.node.replica.read(|state| Some(state.execution(run)?.grant()?.token));
 
     scene.connect("web-1", false);
     scene.observe(AgentRequest::SetContact {

@@ -149,7 +149,7 @@ async fn a_run_that_is_expected_to_miss_its_deadline_is_listed() {
 impl Scene {
     fn check_deadlines(&self) {
         let now = self.node.service.now();
-        let checks = self.node.machine.read(|replica| replica.deadlines().due(now));
+        let checks = self.node.replica.read(|state| state.deadlines().due(now));
         self.node.scheduler(Request::CheckDeadlines { checks, since: Since }).outcome.expect("accepted");
     }
 }

@@ -22,18 +22,18 @@ impl<'a> ScheduleService<'a> {
     /// them.
     #[boxed('a)]
     pub async fn keep_schedules_indexed(self) {
-        let machine = &self.deps.machine;
+        let replica = &self.deps.replica;
         let mut indexed = 0;
         loop {
             tokio::time::sleep(INDEX_INTERVAL).await;
-            let revisions = machine.read(ClusterState::revisions);
+            let revisions = replica.read(ClusterState::revisions);
             if std::mem::replace(&mut indexed, revisions) == revisions {
                 continue;
             }
             // Take a few chunks at a time: a chunk that is held here is copied when one of its tasks fires.
             for first in (0..).step_by(CHUNKS_PER_TURN) {
-                let chunks: Vec<_> = machine.read(|replica| {
-                    replica.tasks().chunks().iter().skip(first).take(CHUNKS_PER_TURN).cloned().collect()
+                let chunks: Vec<_> = replica.read(|state| {
+                    state.tasks().chunks().iter().skip(first).take(CHUNKS_PER_TURN).cloned().collect()
                 });
                 if chunks.is_empty() {
                     break;

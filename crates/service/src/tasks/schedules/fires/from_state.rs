@@ -65,7 +65,7 @@ impl ScheduleService<'_> {
         only: Option<TaskId>,
         range: Range,
     ) -> Result<Option<Reconciliation>, ServiceError> {
-        let machine = &self.deps.machine;
+        let replica = &self.deps.replica;
         let models = &self.deps.read_models;
         // Prevents pruning while the records are read.
         let _hold = models.hold();
@@ -74,11 +74,11 @@ impl ScheduleService<'_> {
         if pruned_through > 0 && after <= pruned_through {
             return Ok(None);
         }
-        let (tasks, one, calendars, loans, events, applied) = machine.read(|replica| {
-            let one = only.map(|task| replica.task(tenant, task).cloned());
-            let events = replica.tenants().get(tenant.0 as usize).map_or(0, |tenant| tenant.head.sequence);
-            let loans = open_loans(replica, tenant);
-            (replica.tasks().clone(), one, replica.calendars().clone(), loans, events, machine.applied())
+        let (tasks, one, calendars, loans, events, applied) = replica.read(|state| {
+            let one = only.map(|task| state.task(tenant, task).cloned());
+            let events = state.tenants().get(tenant.0 as usize).map_or(0, |tenant| tenant.head.sequence);
+            let loans = open_loans(state, tenant);
+            (state.tasks().clone(), one, state.calendars().clone(), loans, events, replica.applied())
         });
         self.await_folded(applied).await?;
         let as_of = self.now();
@@ -280,9 +280,9 @@ impl PartialLedger {
 }
 
 /// The open loans of a tenant's agents, by task.
-fn open_loans(replica: &ClusterState, tenant: TenantId) -> BTreeMap<TaskId, Arc<Loan>> {
-    let agents = replica.agents().of(tenant).map(|(name, _)| (tenant, name.clone()));
-    agents.flat_map(|agent| replica.loans_of(&agent)).map(|(task, loan)| (task, loan.clone())).collect_tree()
+fn open_loans(state: &ClusterState, tenant: TenantId) -> BTreeMap<TaskId, Arc<Loan>> {
+    let agents = state.agents().of(tenant).map(|(name, _)| (tenant, name.clone()));
+    agents.flat_map(|agent| state.loans_of(&agent)).map(|(task, loan)| (task, loan.clone())).collect_tree()
 }
 
 /// Whether the state is equivalent to the task's creation event: it was never changed and has no occurrence
@@ -322,7 +322,7 @@ mod tests {
 
     async fn create(node: &TestNode, trigger: &Value) -> TaskId {
         let ada = caller("ada", "acme", &[Role::Admin]);
-        let name = node.machine.read(|replica| replica.tasks().len()).to_string();
+        let name = node.replica.read(|state| state.tasks().len()).to_string();
         let task = json!({ "name": name, "trigger": trigger, "overlap": "allow", "action": { "type": "builtin", "operation": "noop" } });
         let task = task.to_string();
         let checked = node
@@ -358,7 +358,7 @@ mod tests {
         let service = &node.service;
         let range = Range { from: NOW, to: minute(1).plus(Span::seconds(1)) };
         let tenant = service.tenant_number("acme").unwrap();
-        let tasks = node.machine.read(|replica| replica.tasks().clone());
+        let tasks = node.replica.read(|state| state.tasks().clone());
         let reconciliation = service
             .schedule_service()
             .reconcile_from_state(tenant, None, range)

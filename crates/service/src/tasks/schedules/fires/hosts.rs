@@ -29,7 +29,7 @@ impl ScheduleService<'_> {
             let first = first_sequences.entry(fire.task).or_insert(settled.sequence);
             *first = settled.sequence.min(*first);
         }
-        let exists = |task: &TaskId| self.deps.machine.read(|replica| replica.task(tenant, *task).is_some());
+        let exists = |task: &TaskId| self.deps.replica.read(|state| state.task(tenant, *task).is_some());
         let mut take = |record: &Record| -> Result<ControlFlow<()>, ServiceError> {
             ledger.take(record);
             Ok(ControlFlow::Continue(()))

@@ -71,9 +71,9 @@ fn checked(node: &TestNode, choices: &mut Choices) -> ValidatedTask {
     };
     // Saving refuses some of these beside `run_all`, but stored tasks have them.
     checked.definition.overlap = choices.of(&[Overlap::Skip, Overlap::QueueOne, Overlap::Allow]);
-    let there = node.machine.read(|replica| {
-        let tenant = replica.tenant_number("acme");
-        let named = tenant.into_iter().flat_map(|tenant| replica.calendars().of(tenant));
+    let there = node.replica.read(|state| {
+        let tenant = state.tenant_number("acme");
+        let named = tenant.into_iter().flat_map(|tenant| state.calendars().of(tenant));
         named.map(|(name, _)| name.to_string()).collect::<Vec<_>>()
     });
     checked.definition.calendars = there.into_iter().filter(|_| choices.below(3) == 0).collect();
@@ -95,9 +95,9 @@ fn on_a_calendar(choices: &mut Choices) -> Intent {
 
 /// A random override of one occurrence, which may already have one.
 fn on_an_occurrence(node: &TestNode, task: TaskId, choices: &mut Choices) -> Option<Intent> {
-    let (coming, changed) = node.machine.read(|replica| {
-        let task = replica.tasks().iter().find(|other| other.id == task).expect("it exists");
-        let timetable = timetable_of(task, replica);
+    let (coming, changed) = node.replica.read(|state| {
+        let task = state.tasks().iter().find(|other| other.id == task).expect("it exists");
+        let timetable = timetable_of(task, state);
         let coming = std::iter::successors(task.next, |at| timetable.next_after(*at)).take(4);
         (coming.collect::<Vec<_>>(), task.activity.overrides.keys().copied().collect::<Vec<_>>())
     });
@@ -115,8 +115,8 @@ fn on_an_occurrence(node: &TestNode, task: TaskId, choices: &mut Choices) -> Opt
 
 /// Completes some of the running executions.
 fn end_some(node: &TestNode, choices: &mut Choices) {
-    let running = node.machine.read(|replica| {
-        let open = replica.executions().values().filter(|open| open.grant().is_some());
+    let running = node.replica.read(|state| {
+        let open = state.executions().values().filter(|open| open.grant().is_some());
         open.map(|open| open.id).collect::<Vec<_>>()
     });
     running.into_iter().filter(|_| choices.below(2) == 0).for_each(|id| node.succeed(id));
@@ -166,7 +166,7 @@ fn ignore_rejection(done: Result<(), ServiceError>) {
 async fn run_scenario(seed: u64) -> Vec<Fire> {
     let node = TestNode::newest();
     let mut choices = Choices(seed);
-    let ((), mut log) = node.machine.subscribe(|_, _| ());
+    let ((), mut log) = node.replica.subscribe(|_, _| ());
     node.worker(Programs::Any);
     let ada = caller("ada", "acme", &[Role::Admin]);
     let mut tasks = Vec::new();
@@ -203,7 +203,7 @@ async fn run_scenario(seed: u64) -> Vec<Fire> {
     let query = FiresQuery { range, task: None, after: None, limit: 100_000 };
     let page =
         node.service.schedule_service().audit_fires(&ada, None, &query).await.expect("a reconciliation");
-    let tenant = node.machine.read(|replica| replica.tenant_number("acme")).expect("it exists");
+    let tenant = node.replica.read(|state| state.tenant_number("acme")).expect("it exists");
     let applied: Vec<_> = std::iter::from_fn(|| log.try_recv().ok()).collect();
     let records = applied.iter().flat_map(|applied| applied.records.iter());
     let records: Vec<&Record> = records.filter(|record| record.header.tenant == tenant).collect();

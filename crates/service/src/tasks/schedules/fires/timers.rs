@@ -28,7 +28,7 @@ impl ScheduleService<'_> {
         only: Option<TaskId>,
         range: Range,
     ) -> Result<ReconciledTimers, ServiceError> {
-        let head = self.deps.machine.read(|replica| {
+        let head = self.deps.replica.read(|replica| {
             let only = only.and_then(|task| replica.task(tenant, task));
             let never_had_any = only.is_some_and(|task| task.version == 1 && !task.rules.has_timers);
             let head = replica.tenants().get(tenant.0 as usize)?.head.sequence;

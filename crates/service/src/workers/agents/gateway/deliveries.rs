@@ -116,7 +116,7 @@ impl<'a> AgentService<'a> {
         let dependencies = self.stores()?;
         let store =
             dependencies.artifacts.as_ref().ok_or_else(|| invalid("this node stores no artifacts".into()))?;
-        let Some(upload) = self.gateway.uploads.open(&self.deps.machine, (execution, token)) else {
+        let Some(upload) = self.gateway.uploads.open(&self.deps.replica, (execution, token)) else {
             return Ok(None);
         };
         let plan = tokio::time::timeout(PLAN_TIMEOUT, self.test_result_service().plan(execution)).await;
@@ -127,11 +127,10 @@ impl<'a> AgentService<'a> {
 
         let turn = Arc::clone(&upload.lock().await.delivery);
         let turn = turn.lock_owned().await;
-        let held = self.deps.machine.read(|replica| {
-            let open = replica
-                .execution(execution)
-                .filter(|open| open.grant().is_some_and(|it| it.token == token))?;
-            Some((open.clone(), order_of(replica, open, token).ok()))
+        let held = self.deps.replica.read(|state| {
+            let open =
+                state.execution(execution).filter(|open| open.grant().is_some_and(|it| it.token == token))?;
+            Some((open.clone(), order_of(state, open, token).ok()))
         });
         let Some((open, order)) = held else { return Ok(None) };
         // A worker is given no secrets by reference, and cannot declare any.

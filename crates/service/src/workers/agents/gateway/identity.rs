@@ -93,8 +93,8 @@ impl AuthenticatedAgent {
     }
 
     /// Whether the key is still that of the agent. A revoked agent's name may be reused with another key.
-    pub(super) fn is_current(&self, replica: &ClusterState) -> bool {
-        replica.agents().get(&self.id).is_some_and(|agent| !agent.is_revoked && agent.key == self.key)
+    pub(super) fn is_current(&self, state: &ClusterState) -> bool {
+        state.agents().get(&self.id).is_some_and(|agent| !agent.is_revoked && agent.key == self.key)
     }
 }
 
@@ -112,11 +112,11 @@ impl<'a> AgentService<'a> {
         let tenant = self.tenant_number(&token.tenant).ok_or_else(no_such_token)?;
         let agent = AuthenticatedAgent { id: (tenant, name.clone()), key: Some(request.key_digest) };
         // The first try may have used the token up.
-        if self.deps.machine.read(|replica| agent.is_current(replica)) {
+        if self.deps.replica.read(|state| agent.is_current(state)) {
             return Ok(token.tenant);
         }
         // A token exists only in a cluster that writes the format of agents.
-        let digest = self.deps.machine.read(|replica| Some(replica.agents().token(tenant, &id)?.digest));
+        let digest = self.deps.replica.read(|state| Some(state.agents().token(tenant, &id)?.digest));
         if digest != Some(token.digest()) {
             return Err(no_such_token());
         }
@@ -136,9 +136,9 @@ impl<'a> AgentService<'a> {
     /// [`AgentRejection::NoSuchAgent`] only if an up-to-date state does not know the key, because an agent then stops.
     #[boxed('a)]
     pub async fn authenticate(self, key: &AgentKey) -> Result<AuthenticatedAgent, ServiceError> {
-        let find = |replica: &ClusterState| {
-            let id = (replica.tenant_number(&key.tenant)?, key.name.as_str().into());
-            Some(AuthenticatedAgent { id, key: Some(key.digest()) }).filter(|agent| agent.is_current(replica))
+        let find = |state: &ClusterState| {
+            let id = (state.tenant_number(&key.tenant)?, key.name.as_str().into());
+            Some(AuthenticatedAgent { id, key: Some(key.digest()) }).filter(|agent| agent.is_current(state))
         };
         self.find_agent(find).await
     }
@@ -146,10 +146,9 @@ impl<'a> AgentService<'a> {
     /// Whether a key that [`Self::authenticate`] has refused was revoked by this cluster.
     #[must_use]
     pub fn has_revoked(self, key: &AgentKey) -> bool {
-        self.deps.machine.read(|replica| {
-            let tenant = replica.tenant_number(&key.tenant);
-            tenant
-                .is_some_and(|tenant| replica.has_revoked(&(tenant, key.name.as_str().into()), key.digest()))
+        self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(&key.tenant);
+            tenant.is_some_and(|tenant| state.has_revoked(&(tenant, key.name.as_str().into()), key.digest()))
         })
     }
 
@@ -158,11 +157,11 @@ impl<'a> AgentService<'a> {
         self,
         find: impl Fn(&ClusterState) -> Option<AuthenticatedAgent>,
     ) -> Result<AuthenticatedAgent, ServiceError> {
-        if let Some(agent) = self.deps.machine.read(&find) {
+        if let Some(agent) = self.deps.replica.read(&find) {
             return Ok(agent);
         }
         self.barrier().await?;
-        self.deps.machine.read(&find).ok_or_else(unknown_agent)
+        self.deps.replica.read(&find).ok_or_else(unknown_agent)
     }
 
     /// The artifacts of earlier steps that an agent's attempt takes as inputs.
@@ -177,9 +176,9 @@ impl<'a> AgentService<'a> {
     ) -> Result<Vec<InputArtifact>, ServiceError> {
         // The order may have come from a node that is ahead of this one.
         self.barrier().await?;
-        let is_held = self.deps.machine.read(|replica| {
-            agent.is_current(replica)
-                && replica.agents().get(&agent.id).is_some_and(|it| it.held.contains_key(&execution))
+        let is_held = self.deps.replica.read(|state| {
+            agent.is_current(state)
+                && state.agents().get(&agent.id).is_some_and(|it| it.held.contains_key(&execution))
         });
         if !is_held {
             return Err(ServiceError::NoSuchExecution);
@@ -187,7 +186,7 @@ impl<'a> AgentService<'a> {
 
         let finder = InputFinder { service: &self, cache: &self.gateway.inputs };
         // An older agent would pass the plan to the program as an artifact.
-        if self.deps.machine.read(|replica| super::orders::knows_run_values(replica, &agent.id)) {
+        if self.deps.replica.read(|state| super::orders::knows_run_values(state, &agent.id)) {
             finder.inputs_and_plan(execution).await
         } else {
             finder.inputs(execution).await
@@ -221,15 +220,15 @@ impl<'a> AgentService<'a> {
     /// The nodes that are hosts, by this node's state.
     #[must_use]
     pub fn host_nodes(self) -> Vec<NodeId> {
-        self.deps.machine.read(|replica| {
-            let hosts = replica.agents().of(TenantId::CLUSTER).filter(|(_, agent)| !agent.is_revoked);
+        self.deps.replica.read(|state| {
+            let hosts = state.agents().of(TenantId::CLUSTER).filter(|(_, agent)| !agent.is_revoked);
             hosts.filter_map(|(name, _)| name.strip_prefix("node-")?.parse().ok().map(NodeId)).collect()
         })
     }
 
     fn is_host(self, node: NodeId) -> bool {
         let host = AuthenticatedAgent::of_node(node);
-        self.deps.machine.read(|replica| host.is_current(replica))
+        self.deps.replica.read(|state| host.is_current(state))
     }
 
     async fn commit_request(self, request: AgentRequest) -> Result<(), ServiceError> {

@@ -37,13 +37,12 @@ fn request(request: InstanceRequest) -> AgentRequest {
 
 /// The next step of a timeout, and the earliest time for it.
 fn timeout_step(
-    replica: &ClusterState,
+    state: &ClusterState,
     (execution, token): AttemptId,
 ) -> Option<(&Execution, Acceptance, Timestamp)> {
-    let open =
-        replica.execution(execution).filter(|open| open.grant().is_some_and(|it| it.token == token))?;
+    let open = state.execution(execution).filter(|open| open.grant().is_some_and(|it| it.token == token))?;
     // A Job has no supervisor that could hang, and its Pod may take long to go.
-    let acceptance = replica.acceptance(open).filter(|_| !replica.runs_as_job(open))?;
+    let acceptance = state.acceptance(open).filter(|_| !state.runs_as_job(open))?;
     let due = match acceptance {
         Acceptance::Accepted { at, .. } => at.plus(open.rules.timeout).plus(TIMEOUT_MARGIN),
         Acceptance::Overdue(at) => at.plus(KILL_TIMEOUT),
@@ -53,26 +52,26 @@ fn timeout_step(
 }
 
 impl InstanceExchange<'_> {
-    fn standing(&self, replica: &ClusterState) -> Option<(Standing, u64)> {
-        Some(replica.standing_of(self.agent, self.report.as_ref()?.instance.id))
+    fn standing(&self, state: &ClusterState) -> Option<(Standing, u64)> {
+        Some(state.standing_of(self.agent, self.report.as_ref()?.instance.id))
     }
 
-    fn has_changes(&self, replica: &ClusterState, now: Timestamp) -> bool {
-        !replica.instance_changes(self.agent, self.report.as_ref(), now).is_empty()
+    fn has_changes(&self, state: &ClusterState, now: Timestamp) -> bool {
+        !state.instance_changes(self.agent, self.report.as_ref(), now).is_empty()
     }
 
     /// The sender's admission, if it does not get the agent's attempts and loans.
-    pub(super) fn refusal(&self, replica: &ClusterState) -> Option<Admission> {
-        let (standing, probe) = self.standing(replica)?;
+    pub(super) fn refusal(&self, state: &ClusterState) -> Option<Admission> {
+        let (standing, probe) = self.standing(state)?;
         (!matches!(standing, Standing::Untracked | Standing::Current))
             .then(|| Admission::new(standing, probe, None))
     }
 
     /// The requests that accept attempts and enforce timeouts.
-    pub(super) fn requests(&self, replica: &ClusterState, now: Timestamp) -> Vec<AgentRequest> {
-        let is_current = matches!(self.standing(replica), Some((Standing::Current, _)));
+    pub(super) fn requests(&self, state: &ClusterState, now: Timestamp) -> Vec<AgentRequest> {
+        let is_current = matches!(self.standing(state), Some((Standing::Current, _)));
         let Some(report) = self.report.as_ref().filter(|_| is_current) else { return Vec::new() };
-        let is_due = |(id, is_asked): &(AttemptId, bool)| match timeout_step(replica, *id) {
+        let is_due = |(id, is_asked): &(AttemptId, bool)| match timeout_step(state, *id) {
             Some((_, Acceptance::Overdue(_), due)) => *is_asked && now >= due,
             Some((open, _, due)) => now >= due && now >= due.plus(open.kill_grace()),
             None => false,
@@ -95,36 +94,36 @@ impl InstanceExchange<'_> {
     }
 
     /// How long the request may be held, so that the next one arrives when a timeout is due.
-    pub(super) fn wait_max(&self, replica: &ClusterState, now: Timestamp) -> Option<Span> {
-        let due = self.running.iter().filter_map(|(id, _)| Some(timeout_step(replica, *id)?.2)).min()?;
+    pub(super) fn wait_max(&self, state: &ClusterState, now: Timestamp) -> Option<Span> {
+        let due = self.running.iter().filter_map(|(id, _)| Some(timeout_step(state, *id)?.2)).min()?;
         Some(due.since(now).max(RECHECK_DELAY_MIN))
     }
 
     /// Whether the sender must learn of a probe or of an overdue attempt, or report again.
-    pub(super) fn has_news(&self, replica: &ClusterState, now: Timestamp) -> bool {
+    pub(super) fn has_news(&self, state: &ClusterState, now: Timestamp) -> bool {
         let has_probe =
-            self.standing(replica).map(|(_, probe)| probe) != self.report.as_ref().map(|it| it.probe);
+            self.standing(state).map(|(_, probe)| probe) != self.report.as_ref().map(|it| it.probe);
         let is_overdue = |(id, is_asked): &(AttemptId, bool)| {
-            !is_asked && matches!(timeout_step(replica, *id), Some((_, Acceptance::Overdue(_), _)))
+            !is_asked && matches!(timeout_step(state, *id), Some((_, Acceptance::Overdue(_), _)))
         };
-        has_probe || self.has_changes(replica, now) || self.running.iter().any(is_overdue)
+        has_probe || self.has_changes(state, now) || self.running.iter().any(is_overdue)
     }
 
     /// Returns the sender's admission, and the attempts that must get no order. Those that another instance has
     /// accepted are marked like lent ones, so that every release reports them as lost unless it has them.
     pub(super) fn admit(
         &self,
-        replica: &ClusterState,
+        state: &ClusterState,
         attempts: &mut [Assignment],
         listed: &Listed,
         now: Option<Timestamp>,
     ) -> (Option<Admission>, BTreeSet<AttemptId>) {
         let mut admission =
-            self.standing(replica).map(|(standing, probe)| Admission::new(standing, probe, now));
+            self.standing(state).map(|(standing, probe)| Admission::new(standing, probe, now));
         let own = self.report.as_ref().map(|report| report.instance.id);
         let mut without_order = BTreeSet::new();
         for attempt in attempts {
-            let acceptance = replica.execution(attempt.id.0).and_then(|open| replica.acceptance(open));
+            let acceptance = state.execution(attempt.id.0).and_then(|open| state.acceptance(open));
             match (acceptance, &mut admission) {
                 (None, _) | (Some(Acceptance::Offered), Some(_)) => continue,
                 // An older release would start it without accepting it.
@@ -156,9 +155,9 @@ impl AgentService<'_> {
         self,
         exchange: &InstanceExchange<'_>,
     ) -> Result<Option<Admission>, ServiceError> {
-        let machine = &self.deps.machine;
-        let has_changes = machine.read(|replica| exchange.has_changes(replica, self.now()));
-        let refusal = || machine.read(|replica| exchange.refusal(replica));
+        let replica = &self.deps.replica;
+        let has_changes = replica.read(|state| exchange.has_changes(state, self.now()));
+        let refusal = || replica.read(|state| exchange.refusal(state));
         if !has_changes && refusal().is_none() {
             return Ok(None);
         }

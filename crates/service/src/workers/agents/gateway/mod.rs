@@ -63,18 +63,18 @@ impl AgentService<'_> {
         concurrency::spawn_local(progress::record(self.gateway.clone(), output));
         let (gateway, leader) = (self.gateway.clone(), self.deps.leader.clone());
         concurrency::spawn_local(async move { gateway.batcher.run(&*leader).await });
-        let (gateway, machine) = (self.gateway.clone(), self.deps.machine.clone());
+        let (gateway, replica) = (self.gateway.clone(), self.deps.replica.clone());
         let clock = self.deps.clock.clone();
         let files = self.attempt_files.clone();
-        let ((), mut entries) = machine.subscribe(|_, _| ());
+        let ((), mut entries) = replica.subscribe(|_, _| ());
         concurrency::spawn_local(async move {
             while let Some(applied) = entries.recv().await {
                 if let Some(record) = applied.records.last() {
                     gateway.time.compare(&*clock, record.header.at);
                 }
                 gateway.waiters.wake(&applied);
-                gateway.uploads.forget_ended(&machine, &applied);
-                files.incoming.forget_ended(&machine);
+                gateway.uploads.forget_ended(&replica, &applied);
+                files.incoming.forget_ended(&replica);
                 files.copier.follow(&applied);
             }
         });

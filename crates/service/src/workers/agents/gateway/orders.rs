@@ -26,8 +26,8 @@ const ID_TOKENS_MAX: usize = 32;
 /// Values by name or audience, or why one is missing.
 type Resolved = BTreeMap<String, Result<String, String>>;
 
-pub(super) fn knows_run_values(replica: &ClusterState, agent: &AgentId) -> bool {
-    replica.agents().get(agent).is_some_and(|agent| agent.report.facts.contains_key(SCRIPTS_FACT))
+pub(super) fn knows_run_values(state: &ClusterState, agent: &AgentId) -> bool {
+    state.agents().get(agent).is_some_and(|agent| agent.report.facts.contains_key(SCRIPTS_FACT))
 }
 
 fn not_allowed(error: String) -> Failure {
@@ -38,15 +38,15 @@ impl AgentService<'_> {
     /// Builds an attempt's order, or the failure of one that cannot be built. `None` if the attempt has ended.
     pub(super) async fn order(self, id: AttemptId) -> Option<Result<EncodedOrder, Failure>> {
         let checked = self.start_service().check_attempt(id.0).await;
-        let order = self.deps.machine.read(|replica| {
-            let open = replica.execution(id.0)?;
+        let order = self.deps.replica.read(|state| {
+            let open = state.execution(id.0)?;
             let grant = open.grant().filter(|grant| grant.token == id.1)?;
-            let mut order = order_of(replica, open, id.1);
+            let mut order = order_of(state, open, id.1);
             // An older agent would check the variables against its `env_deny`, and then drop them.
             if let (Ok(order), Holder::Agent { name, .. }) = (&mut order, &grant.holder)
-                && knows_run_values(replica, &agent_id(open.tenant, name))
+                && knows_run_values(state, &agent_id(open.tenant, name))
             {
-                self.start_service().add_run_values(replica, order);
+                self.start_service().add_run_values(state, order);
             }
             Some(order)
         })?;
@@ -83,9 +83,9 @@ impl AgentService<'_> {
 
     /// The secrets and the ID tokens of an order.
     pub(super) fn resolve_references(self, order: &AttemptOrder) -> Result<(Resolved, Resolved), Failure> {
-        let machine = &self.deps.machine;
+        let replica = &self.deps.replica;
         let (guard, source) =
-            (secret_guard(machine.clone()), secret_source(machine.clone(), self.vault().clone()));
+            (secret_guard(replica.clone()), secret_source(replica.clone(), self.vault().clone()));
         let (mut secrets, mut id_tokens, mut bytes) = (Resolved::new(), Resolved::new(), 0);
         let texts = texts_with_secrets(&order.action);
         for (_, reference) in texts.iter().flat_map(|(_, text)| references(text)) {

@@ -83,8 +83,8 @@ impl<'a> AgentService<'a> {
     /// should try again, on another node if it can.
     #[boxed('a)]
     pub async fn sync(self, agent: AgentId, request: SyncRequest) -> Result<SyncResponse, ServiceError> {
-        let find = |replica: &ClusterState| {
-            let known = replica.agents().get(&agent).filter(|known| !known.is_revoked)?;
+        let find = |state: &ClusterState| {
+            let known = state.agents().get(&agent).filter(|known| !known.is_revoked)?;
             Some(AuthenticatedAgent { id: agent.clone(), key: known.key })
         };
         let agent = self.find_agent(find).await?;
@@ -120,8 +120,8 @@ impl<'a> AgentService<'a> {
         let instance = InstanceExchange { agent: &agent.id, report: instance, accepts, running };
         let listed: Listed = attempts.iter().map(|attempt| (attempt.id, attempt.is_stopping)).collect_tree();
         let mut exchange = Exchange { listed, loans, instance };
-        let is_changed = self.deps.machine.read(|replica| {
-            let known = replica.agents().get(&agent.id).filter(|_| agent.is_current(replica));
+        let is_changed = self.deps.replica.read(|state| {
+            let known = state.agents().get(&agent.id).filter(|_| agent.is_current(state));
             known.map(|known| known.report != report).ok_or_else(unknown_agent)
         })?;
         if is_changed {
@@ -133,10 +133,10 @@ impl<'a> AgentService<'a> {
         if report.facts.contains_key(KUBERNETES_FACT) {
             self.set_log_reader(&agent.id, &exchange).await;
         }
-        let (mut requests, wait_max) = self.deps.machine.read(|replica| {
-            let mut requests = exchange.loans.requests(replica, self.now());
-            requests.extend(exchange.instance.requests(replica, self.now()));
-            (requests, exchange.instance.wait_max(replica, self.now()).unwrap_or(WAIT_MAX))
+        let (mut requests, wait_max) = self.deps.replica.read(|state| {
+            let mut requests = exchange.loans.requests(state, self.now());
+            requests.extend(exchange.instance.requests(state, self.now()));
+            (requests, exchange.instance.wait_max(state, self.now()).unwrap_or(WAIT_MAX))
         });
         requests.extend(is_changed.then(|| AgentRequest::Report { agent: agent.id.clone(), report }));
         requests.extend(self.progress_of(&agent.id, &waits));
@@ -174,7 +174,7 @@ impl<'a> AgentService<'a> {
         let Some(report) = &exchange.instance.report else { return };
         for id in exchange.listed.keys() {
             if self.reported_attempt(agent, *id).is_some()
-                && let Some(upload) = self.gateway.uploads.open(&self.deps.machine, *id)
+                && let Some(upload) = self.gateway.uploads.open(&self.deps.replica, *id)
             {
                 upload.lock().await.set_log_reader(report.instance.id);
             }
@@ -210,9 +210,9 @@ impl<'a> AgentService<'a> {
 
     /// Returns `None` unless the agent holds the attempt.
     fn reported_attempt(self, agent: &AgentId, (execution, token): AttemptId) -> Option<ReportedAttempt> {
-        self.deps.machine.read(|replica| {
-            let held = replica.agents().get(agent)?.held.get(&execution)?;
-            let open = replica.execution(execution)?;
+        self.deps.replica.read(|state| {
+            let held = state.agents().get(agent)?.held.get(&execution)?;
+            let open = state.execution(execution)?;
             let grant = open.grant().filter(|grant| grant.token == token)?;
             let granted_at = grant.since;
             Some(ReportedAttempt {
@@ -221,7 +221,7 @@ impl<'a> AgentService<'a> {
                 stored_on: held.stored_on,
                 // A lent attempt is granted only when it is reported.
                 earliest: if grant.holder.lent().is_some() { open.scheduled_at } else { granted_at },
-                latest: self.now().plus(if replica.runs_as_job(open) {
+                latest: self.now().plus(if state.runs_as_job(open) {
                     JOB_CLOCK_LEAD_MAX
                 } else {
                     Span::ZERO
@@ -229,7 +229,7 @@ impl<'a> AgentService<'a> {
                 bounds: ResultBounds {
                     granted_at,
                     now: self.now(),
-                    result_bytes_max: replica.result_bytes_max(open),
+                    result_bytes_max: state.result_bytes_max(open),
                 },
             })
         })
@@ -245,7 +245,7 @@ impl<'a> AgentService<'a> {
     ) -> Result<Option<AttemptUpdate>, ServiceError> {
         let dependencies = self.stores()?;
         let (key, node) = (attempt.key, dependencies.node);
-        let Some(upload) = self.gateway.uploads.open(&self.deps.machine, report.id) else { return Ok(None) };
+        let Some(upload) = self.gateway.uploads.open(&self.deps.replica, report.id) else { return Ok(None) };
         let mut upload = upload.lock().await;
         if !report.output.is_empty() {
             let stored_id = self.attempt_file_service().upload_id(key.tenant, key.execution, key.token);
@@ -270,7 +270,7 @@ impl<'a> AgentService<'a> {
             tokio::time::timeout(WRITE_TIMEOUT, output.written()).await.map_err(|_| ServiceError::Busy)?;
         }
         if let Some(AgentEnd::Finished(result)) = &mut end {
-            let format = self.deps.machine.read(ClusterState::format);
+            let format = self.deps.replica.read(ClusterState::format);
             result.set_error_line(upload.output.as_ref().and_then(UploadedOutput::error_line), format);
         }
         let mut has_content = stored != Position::default();
@@ -306,7 +306,7 @@ impl<'a> AgentService<'a> {
         let mut is_due = false;
         loop {
             let left = deadline.saturating_sub(self.clock().monotonic());
-            let news = self.deps.machine.read(|replica| {
+            let news = self.deps.replica.read(|replica| {
                 if !agent.is_current(replica) {
                     return Err(unknown_agent());
                 }
@@ -408,8 +408,8 @@ fn response(node: NodeId, News { attempts, loans, admission, .. }: News) -> Sync
 }
 
 /// The attempts that an agent holds, without positions and orders.
-fn assignments(replica: &ClusterState, agent: &AgentId, given_up: &[AttemptId]) -> Vec<Assignment> {
-    let all = replica.attempts_of(agent).filter_map(|open| {
+fn assignments(state: &ClusterState, agent: &AgentId, given_up: &[AttemptId]) -> Vec<Assignment> {
+    let all = state.attempts_of(agent).filter_map(|open| {
         // A backfill has its own concurrency.
         let is_exclusive = open.rules.offline.is_some()
             && open.rules.overlap == Overlap::Skip
@@ -417,7 +417,7 @@ fn assignments(replica: &ClusterState, agent: &AgentId, given_up: &[AttemptId]) 
         Some(Assignment {
             id: (open.id, open.grant()?.token),
             lost_after: open.rules.contact_timeout(),
-            is_bound: replica.is_bound(open),
+            is_bound: state.is_bound(open),
             is_cancelled: open.cancelling.is_some(),
             is_lent: open.grant()?.holder.lent().is_some(),
             exclusive_task: is_exclusive.then_some(open.task),

@@ -32,18 +32,18 @@ impl Uploads {
     /// Returns an attempt's upload, or `None` if the attempt has ended.
     pub(super) fn open(
         &self,
-        machine: &LocalReplica,
+        replica: &LocalReplica,
         id: AttemptId,
     ) -> Option<Arc<tokio::sync::Mutex<Upload>>> {
         // While the state is read the attempt cannot end, so its last record will find the entry.
-        machine.read(|replica| {
-            replica.execution(id.0)?.grant().filter(|grant| grant.token == id.1)?;
+        replica.read(|state| {
+            state.execution(id.0)?.grant().filter(|grant| grant.token == id.1)?;
             Some(self.0.lock().entry(id).or_default().clone())
         })
     }
 
     /// Drops the uploads of the attempts that an entry has ended, or handed over to another shard.
-    pub(super) fn forget_ended(&self, machine: &LocalReplica, applied: &Applied) {
+    pub(super) fn forget_ended(&self, replica: &LocalReplica, applied: &Applied) {
         let mut candidates: Vec<AttemptId> = {
             let uploads = self.0.lock();
             let is_move = || applied.records.iter().any(|record| matches!(record.event, Event::Shard(..)));
@@ -57,8 +57,8 @@ impl Uploads {
         if candidates.is_empty() {
             return;
         }
-        machine.read(|replica| {
-            let token_of = |execution| Some(replica.execution(execution)?.grant()?.token);
+        replica.read(|state| {
+            let token_of = |execution| Some(state.execution(execution)?.grant()?.token);
             candidates.retain(|(execution, token)| token_of(*execution) != Some(*token));
         });
         let mut uploads = self.0.lock();

@@ -23,7 +23,7 @@ impl AgentService<'_> {
     ) -> Result<u64, ServiceError> {
         let dependencies = self.stores()?;
         let (execution, token) = (row.id, attempt.token);
-        let upload = self.gateway.uploads.open(&self.deps.machine, (execution, token));
+        let upload = self.gateway.uploads.open(&self.deps.replica, (execution, token));
         // A worker stops its job for a stale lease, but the lease of a tenant that was just handed over is valid.
         let upload = upload.ok_or_else(|| match self.attempt_file_service().has_departed(row.tenant) {
             true => ShardRejection::NotHere.into(),

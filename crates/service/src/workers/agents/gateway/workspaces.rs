@@ -22,17 +22,17 @@ impl AgentService<'_> {
     ) -> Vec<(ExecutionId, bool)> {
         // A node serves all tenants. An agent has one, whose number changes when it moves.
         let tenant_of = |named| if agent.id.0 == TenantId::CLUSTER { named } else { agent.id.0 };
-        let machine = &self.deps.machine;
+        let replica = &self.deps.replica;
         runs.truncate(WORKSPACES_MAX);
         runs.retain(|(tenant, run)| {
-            machine.read(|replica| replica.execution(*run).is_none_or(|it| it.tenant != tenant_of(*tenant)))
+            replica.read(|state| state.execution(*run).is_none_or(|it| it.tenant != tenant_of(*tenant)))
         });
         if runs.is_empty() {
             return Vec::new();
         }
 
         let history = &self.deps.read_models;
-        let folded = tokio::time::timeout(HISTORY_TIMEOUT, history.wait_folded(machine.applied())).await;
+        let folded = tokio::time::timeout(HISTORY_TIMEOUT, history.wait_folded(replica.applied())).await;
         let is_current = matches!(folded, Ok(Ok(())));
         let outcome = |(tenant, run)| {
             let tenant = tenant_of(tenant);
@@ -45,12 +45,11 @@ impl AgentService<'_> {
             }
 
             let is_complete = history.complete();
-            let is_deleted = machine.read(|replica| {
+            let is_deleted = replica.read(|state| {
                 // The tasks and runs of a tenant that moves are missing from the state, although they exist.
-                let is_settled = agent.is_current(replica)
-                    && !replica.is_moving(tenant)
-                    && replica.execution(run).is_none();
-                is_settled && row.as_ref().map_or(is_complete, |row| replica.task(tenant, row.task).is_none())
+                let is_settled =
+                    agent.is_current(state) && !state.is_moving(tenant) && state.execution(run).is_none();
+                is_settled && row.as_ref().map_or(is_complete, |row| state.task(tenant, row.task).is_none())
             });
             Some((run, is_deleted || row.is_some_and(|row| row.status == Status::Succeeded)))
         };
