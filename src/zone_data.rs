@@ -26,7 +26,7 @@ const VERSION_BYTES: u64 = 64;
 
 /// Where zone data may come from.
 #[derive(Clone, Debug)]
-pub struct ZoneSources {
+pub(crate) struct ZoneSources {
     system: PathBuf,
     configured: Option<PathBuf>,
 }
@@ -43,7 +43,7 @@ struct Candidate<'a> {
 
 /// Why newer zone data are not used.
 #[derive(Debug, thiserror::Error)]
-pub enum UnusableZoneData {
+pub(crate) enum UnusableZoneData {
     /// A zone's file cannot be read.
     #[error("ignoring time zone data {version}: cannot read {}: {source}", path.display())]
     Unreadable {
@@ -69,13 +69,13 @@ pub enum UnusableZoneData {
 impl ZoneSources {
     /// The sources for a node, with its configured directory, if any.
     #[must_use]
-    pub fn of_node(configured: Option<&Path>) -> Self {
+    pub(crate) fn of_node(configured: Option<&Path>) -> Self {
         Self { system: SYSTEM.into(), configured: configured.map(Path::to_path_buf) }
     }
 
     /// The sources for a command that reads no configuration.
     #[must_use]
-    pub fn of_terminal() -> Self {
+    pub(crate) fn of_terminal() -> Self {
         let configured = std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
         Self { system: SYSTEM.into(), configured }
     }
@@ -162,7 +162,7 @@ fn read_prefix(path: &Path, length: u64) -> std::io::Result<Vec<u8>> {
 /// The version of the zone data in a directory, such as `2026f`. It comes from the first line of `tzdata.zi`
 /// (`# version 2026f`) or from `+VERSION`.
 #[must_use]
-pub fn version_of(directory: &Path) -> Option<String> {
+pub(crate) fn version_of(directory: &Path) -> Option<String> {
     let version_in = |name, before: &str| {
         let text = read_prefix(&directory.join(name), VERSION_BYTES).ok()?;
         let line = String::from_utf8_lossy(&text).lines().next()?.to_owned();

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use crate::local_replica::LocalReplica;
 
 /// A queue, by tenant name and queue name.
-pub type QueueKey = (Arc<str>, Arc<str>);
+pub(crate) type QueueKey = (Arc<str>, Arc<str>);
 
 /// The waiters of one queue, by arrival number.
 type WaitList = BTreeMap<u64, Waiter>;

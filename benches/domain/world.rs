@@ -29,7 +29,7 @@ const WORKER: (NodeId, Incarnation) = (NodeId(1), Incarnation(11));
 /// A replica with its last log index and its clock.
 #[derive(Clone, Debug)]
 pub(crate) struct World {
-    pub(crate) replica: ClusterState,
+    pub(crate) state: ClusterState,
     pub(crate) now: i64,
     index: u64,
     commands: u128,
@@ -39,7 +39,7 @@ pub(crate) struct World {
 impl World {
     /// An empty world.
     pub(crate) fn empty() -> Self {
-        Self { replica: ClusterState::default(), now: START_MS, index: 0, commands: 0, reports: 0 }
+        Self { state: ClusterState::default(), now: START_MS, index: 0, commands: 0, reports: 0 }
     }
 
     /// A world with one worker that has `slots` slots.
@@ -78,7 +78,7 @@ impl World {
     pub(crate) fn apply(&mut self, command: &Command) -> Vec<Record> {
         self.index += 1;
         let mut records = Vec::new();
-        let response = self.replica.apply(self.index, command, &mut records);
+        let response = self.state.apply(self.index, command, &mut records);
         assert!(response.outcome.is_ok(), "{response:?}");
         records
     }
@@ -111,7 +111,7 @@ impl World {
     /// later.
     pub(crate) fn fire(&self, first: u32, count: u32) -> Command {
         let due = |slot| {
-            let task = self.replica.tasks().get(slot)?;
+            let task = self.state.tasks().get(slot)?;
             let due = task.next?;
             let next = Some(Timestamp(due.0 + 1_000));
             Some(Due {
@@ -132,7 +132,7 @@ impl World {
         self.reports += 1;
         let at = Timestamp(self.now);
         let results = self
-            .replica
+            .state
             .executions()
             .values()
             .filter_map(|execution| {
@@ -159,7 +159,7 @@ impl World {
     /// work.
     pub(crate) fn fired(&mut self, command: &Command) -> u32 {
         self.index += 1;
-        match self.replica.apply(self.index, command, &mut Vec::new()).outcome {
+        match self.state.apply(self.index, command, &mut Vec::new()).outcome {
             Ok(Accepted::Settled { fired, .. }) => fired,
             other => panic!("a fire is always settled: {other:?}"),
         }

@@ -40,7 +40,7 @@ pub enum Failure {
 impl Failure {
     /// Converts the failure to an I/O error.
     #[must_use]
-    pub fn to_io(&self) -> std::io::Error {
+    pub(crate) fn to_io(&self) -> std::io::Error {
         std::io::Error::other(self.clone())
     }
 }

@@ -49,7 +49,7 @@ use escapement_client::selection::Selection;
 use escapement_client::zone::Zone;
 use escapement_client::{colour, table, terminal, with_node};
 
-pub use self::serve::{DevCommand, ServerCommand};
+pub(crate) use self::serve::ServerCommand;
 use crate::runtime::start_temporary;
 use crate::zone_data::ZoneSources;
 
@@ -80,7 +80,7 @@ Exit status: 0 success, 1 rejected or failed (the reason is on standard error), 
 /// A scheduler that fires every task exactly once
 #[derive(Debug, Parser)]
 #[command(name = "escapement", version, after_long_help = EXAMPLES, max_term_width = 110)]
-pub struct CommandLine {
+pub(crate) struct CommandLine {
     #[command(flatten)]
     connection: ConnectionOptions,
     #[command(subcommand)]

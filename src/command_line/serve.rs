@@ -40,7 +40,7 @@ The nodes in the file form a cluster automatically only when every one of them r
 /// Run a single development node that needs no configuration
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 #[command(after_long_help = DEV_EXAMPLES)]
-pub struct DevCommand {
+pub(crate) struct DevCommand {
     /// The address to listen on; loopback only
     #[arg(long, value_name = "IP:PORT", default_value_t = default_listen_address(), value_parser = parse_listen)]
     pub listen: SocketAddr,
@@ -52,7 +52,7 @@ pub struct DevCommand {
     pub config: Option<PathBuf>,
     /// Allow a non-loopback address, even though this node can run any program
     #[arg(long)]
-    pub insecure_listen: bool,
+    pub(crate) insecure_listen: bool,
 }
 
 // `DevCommand` is public, and a new field would break code that constructs it.
@@ -70,7 +70,7 @@ pub(super) struct DevArguments {
 /// Run one node of a cluster
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 #[command(after_long_help = SERVER_EXAMPLES)]
-pub struct ServerCommand {
+pub(crate) struct ServerCommand {
     /// The cluster's configuration file
     #[arg(long, value_name = "FILE")]
     pub config: PathBuf,

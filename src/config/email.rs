@@ -30,7 +30,7 @@ pub struct EmailConfig {
 /// A file needed for sending mail cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error("{key}: {}: {source}", path.display())]
-pub struct EmailError {
+pub(crate) struct EmailError {
     /// The configuration key that names the file.
     key: &'static str,
     /// The file.

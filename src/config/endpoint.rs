@@ -62,7 +62,7 @@ impl Endpoint {
 
     /// Whether it is the wildcard address.
     #[must_use]
-    pub fn is_unspecified(&self) -> bool {
+    pub(crate) fn is_unspecified(&self) -> bool {
         self.ip().is_some_and(|ip| ip.is_unspecified())
     }
 

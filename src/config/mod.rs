@@ -26,7 +26,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use document::Document;
-pub use email::{EmailConfig, EmailError};
+pub use email::EmailConfig;
+pub(crate) use email::EmailError;
 pub use endpoint::Endpoint;
 use escapement_base::identifier::NodeId;
 use escapement_domain::placement::configuration::Settings;
@@ -41,7 +42,8 @@ pub use nodes::NodeConfig;
 pub use oidc::{OidcConfig, OidcError};
 use reqwest::Url;
 pub use shards::ShardsConfig;
-pub use tls::{NodeTls, PeerTlsConfig, TlsConfig};
+pub(crate) use tls::NodeTls;
+pub use tls::{PeerTlsConfig, TlsConfig};
 
 use self::error::ConfigFieldErrors;
 pub use self::error::{ConfigError, ConfigFieldError, Place};
@@ -49,7 +51,7 @@ pub(crate) use self::tls::expiry_warnings;
 
 /// The prefix of variables that override a key: `ESCAPEMENT__SECTION__KEY`, or `ESCAPEMENT__NODE__ID__KEY`
 /// for a node's key.
-pub const VARIABLE_PREFIX: &str = "ESCAPEMENT__";
+pub(crate) const VARIABLE_PREFIX: &str = "ESCAPEMENT__";
 
 /// A cluster's configuration. Paths are absolute or relative to the working directory; relative paths in the
 /// file have been resolved against its directory.
@@ -76,7 +78,7 @@ pub struct Config {
     /// Origins that may call the API (CORS).
     pub cors_origins: Vec<String>,
     /// The peers whose `X-Forwarded-For` names the client.
-    pub trusted_proxies: Vec<Cidr>,
+    pub(crate) trusted_proxies: Vec<Cidr>,
     /// Settings for running attempts.
     pub execution: ExecutionConfig,
     /// Storage settings.
@@ -101,19 +103,19 @@ pub struct RaftConfig {
     /// The leader's heartbeat interval.
     pub heartbeat: Duration,
     /// Minimum election timeout.
-    pub election_min: Duration,
+    pub(crate) election_min: Duration,
     /// Maximum election timeout.
-    pub election_max: Duration,
+    pub(crate) election_max: Duration,
     /// Number of log entries that triggers a snapshot.
     pub snapshot_entries: u64,
     /// Bytes of commands that trigger a snapshot.
-    pub snapshot_bytes: u64,
+    pub(crate) snapshot_bytes: u64,
     /// Whether snapshots become rarer as the state grows. Setting either threshold turns this off.
-    pub snapshot_amortized: bool,
+    pub(crate) snapshot_amortized: bool,
     /// Number of log entries kept after a snapshot.
-    pub log_entries_kept: u64,
+    pub(crate) log_entries_kept: u64,
     /// Size of the in-memory log cache.
-    pub log_cache_bytes: usize,
+    pub(crate) log_cache_bytes: usize,
 }
 
 /// The source of the keys for tokens.
@@ -153,11 +155,11 @@ pub struct ExecutionConfig {
     /// Which programs may run, and how.
     pub programs: ProcessRules,
     /// Which addresses may be called.
-    pub egress: EgressRule,
+    pub(crate) egress: EgressRule,
     /// Proxy and CA settings for HTTP actions.
-    pub route: Route,
+    pub(crate) route: Route,
     /// How long captured output is kept.
-    pub keep_output: Duration,
+    pub(crate) keep_output: Duration,
     /// How long artifacts are kept.
     pub keep_artifacts: Duration,
     /// How long finished executions are kept.
@@ -185,45 +187,45 @@ impl ExecutionConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageConfig {
     /// Size of the in-memory cache of the read models.
-    pub cache_bytes: u64,
+    pub(crate) cache_bytes: u64,
     /// Disk space reserved for running work. The default depends on the disk's size.
-    pub reserve_bytes: Option<u64>,
+    pub(crate) reserve_bytes: Option<u64>,
     /// The newest format version to write. An older one keeps a downgrade possible.
     pub format: u8,
     /// How long events are kept.
-    pub keep_events: KeepEvents,
+    pub(crate) keep_events: KeepEvents,
     /// Where older events are archived. Without an archive they are deleted.
     pub archive: Option<ArchiveLocation>,
     /// The background check of stored data.
-    pub scrub: ScrubConfig,
+    pub(crate) scrub: ScrubConfig,
     /// Whether a node without peers starts although old event files are damaged.
-    pub allow_damaged_events: bool,
+    pub(crate) allow_damaged_events: bool,
 }
 
 /// The background check of stored data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ScrubConfig {
+pub(crate) struct ScrubConfig {
     /// Whether it runs.
-    pub enabled: bool,
+    pub(crate) enabled: bool,
     /// The pause between two passes.
     pub interval: Duration,
     /// How fast it reads.
-    pub bytes_per_second: u64,
+    pub(crate) bytes_per_second: u64,
 }
 
 /// Event retention. Events are kept forever by default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeepEvents {
+pub(crate) struct KeepEvents {
     /// Retention for unlisted tenants and for the cluster's own events.
     pub all: Option<Duration>,
     /// Retention per tenant.
-    pub by_tenant: BTreeMap<String, Duration>,
+    pub(crate) by_tenant: BTreeMap<String, Duration>,
 }
 
 impl KeepEvents {
     /// The retention for a tenant.
     #[must_use]
-    pub fn of(&self, tenant: &str) -> Option<Duration> {
+    pub(crate) fn of(&self, tenant: &str) -> Option<Duration> {
         self.by_tenant.get(tenant).copied().or(self.all)
     }
 }
@@ -232,7 +234,7 @@ impl KeepEvents {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TelemetryConfig {
     /// The log format.
-    pub log_format: LogFormat,
+    pub(crate) log_format: LogFormat,
     /// The log filter: a level or directives.
     pub level: String,
     /// The OTLP/HTTP endpoint for traces, if any.

@@ -30,9 +30,9 @@ pub struct NodeConfig {
     /// Its data directory.
     pub data: PathBuf,
     /// The URL under which users and targets reach this node, or any node of the cluster.
-    pub public_url: String,
+    pub(crate) public_url: String,
     /// Whether `public_url` was configured, and not derived from `api`.
-    pub has_public_url: bool,
+    pub(crate) has_public_url: bool,
     /// The labels by which tasks select it as their host.
     pub labels: Labels,
 }

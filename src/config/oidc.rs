@@ -20,9 +20,9 @@ const SESSION_RANGE: std::ops::RangeInclusive<Duration> =
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OidcConfig {
     /// The provider, and what its claims mean.
-    pub open_id: OpenId,
+    pub(crate) open_id: OpenId,
     /// The file with the secret, if there is one.
-    pub client_secret_file: Option<PathBuf>,
+    pub(crate) client_secret_file: Option<PathBuf>,
     /// The scopes to request.
     pub scopes: Vec<String>,
 }

@@ -40,7 +40,7 @@ impl ShardsConfig {
     ///
     /// # Errors
     /// The file cannot be read, or the key is too short. The message names the file.
-    pub fn load_key(&self) -> io::Result<Vec<u8>> {
+    pub(crate) fn load_key(&self) -> io::Result<Vec<u8>> {
         let failed = |reason: String| io::Error::other(format!("{}: {reason}", self.key_file.display()));
         let contents = std::fs::read(&self.key_file).map_err(|error| failed(error.to_string()))?;
         match contents.trim_ascii() {

@@ -25,7 +25,7 @@ pub struct TlsConfig {
     /// Settings for TLS between nodes, if it is used.
     pub peers: Option<PeerTlsConfig>,
     /// Whether peer traffic may leave this machine unencrypted, and an API without TLS gets no warning.
-    pub is_insecure: bool,
+    pub(crate) is_insecure: bool,
 }
 
 impl TlsConfig {
@@ -46,7 +46,7 @@ pub struct PeerTlsConfig {
     /// The CA certificates that verify peers.
     pub authorities: PathBuf,
     /// Whether plaintext peer connections are still allowed.
-    pub allows_plain: bool,
+    pub(crate) allows_plain: bool,
 }
 
 /// Reads the section.
@@ -100,7 +100,7 @@ fn load_identity(files: &CertificateFiles, node: &NodeConfig) -> Result<Arc<Iden
 
 /// A node's loaded TLS material.
 #[derive(Debug, Default)]
-pub struct NodeTls {
+pub(crate) struct NodeTls {
     /// For the API.
     pub api: Option<Arc<Identity>>,
     /// For connections between nodes.
@@ -173,7 +173,7 @@ impl Config {
 
     /// The warning about an API that is exposed without TLS. It is no error, because a proxy may add TLS.
     #[must_use]
-    pub fn exposed(&self, node: &NodeConfig) -> Option<String> {
+    pub(crate) fn exposed(&self, node: &NodeConfig) -> Option<String> {
         (self.tls.api.is_none() && !self.tls.is_insecure && !node.api.is_loopback()).then(|| {
             format!(
                 "the API at {} does not speak TLS: tokens can be read in transit; set tls.certificate, or `insecure = true` in [tls]",

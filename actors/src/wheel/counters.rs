@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 /// Counters that the wheel updates and any thread can read.
 #[derive(Debug, Default)]
-pub struct WheelCounters {
+pub(crate) struct WheelCounters {
     pub(super) turning: AtomicBool,
     pub(super) timers: AtomicUsize,
     pub(super) fired: AtomicU64,
@@ -30,7 +30,7 @@ pub struct WheelCounts {
 impl WheelCounters {
     /// Reads the counters.
     #[must_use]
-    pub fn counts(&self) -> WheelCounts {
+    pub(crate) fn counts(&self) -> WheelCounts {
         WheelCounts {
             turning: self.turning.load(Ordering::Relaxed),
             timers: self.timers.load(Ordering::Relaxed),

@@ -37,7 +37,8 @@ mod wait_notes;
 use std::fmt;
 use std::sync::Arc;
 
-pub use self::counters::{WheelCounters, WheelCounts};
+pub(crate) use self::counters::WheelCounters;
+pub use self::counters::WheelCounts;
 pub use self::virtual_time::VirtualLeader;
 pub use self::wait_notes::NOTE_RENEWAL;
 

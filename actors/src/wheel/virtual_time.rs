@@ -35,7 +35,7 @@ pub struct VirtualLeader {
     pub records: Vec<Record>,
     /// The applied commands, if the caller has set it to `Some`.
     pub journal: Option<Vec<Command>>,
-    replica: ClusterState,
+    state: ClusterState,
     now: Timestamp,
     index: u64,
     timers: Timers,
@@ -73,8 +73,8 @@ impl VirtualLeader {
 
     /// The state.
     #[must_use]
-    pub fn replica(&self) -> &ClusterState {
-        &self.replica
+    pub fn state(&self) -> &ClusterState {
+        &self.state
     }
 
     /// The virtual time.
@@ -89,13 +89,13 @@ impl VirtualLeader {
     /// Its rejection.
     pub fn apply(&mut self, origin: Origin, request: Request) -> Result<Accepted, Rejection> {
         self.index += 1;
-        let mut request = with_schedules(&self.replica, &origin, request);
+        let mut request = with_schedules(&self.state, &origin, request);
         first_instants::plan(&mut request, self.now, &|task, rules| {
-            known(&self.replica, &origin, task, rules, self.now)
+            known(&self.state, &origin, task, rules, self.now)
         });
         let (command, mut records) = (Command { stamp: self.now.into(), origin, request }, Vec::new());
-        let response = self.replica.apply(self.index, &command, &mut records);
-        self.upkeep.follow(&mut self.timers, &records, &self.replica);
+        let response = self.state.apply(self.index, &command, &mut records);
+        self.upkeep.follow(&mut self.timers, &records, &self.state);
         self.records.append(&mut records);
         if let Some(journal) = &mut self.journal {
             journal.push(command);
@@ -112,7 +112,7 @@ impl VirtualLeader {
     /// Settles the overdue occurrences of a task, as the leader does before it changes one.
     pub fn settle(&mut self, tenant: TenantId, task: TaskId) {
         while let Some(request) =
-            self.replica.task(tenant, task).and_then(|it| overdue(it, &self.replica, self.now))
+            self.state.task(tenant, task).and_then(|it| overdue(it, &self.state, self.now))
             && self.propose(request)
         {}
     }
@@ -122,7 +122,7 @@ impl VirtualLeader {
     pub fn next(&self) -> Option<Timestamp> {
         let upkeep = self
             .upkeep
-            .next(&self.replica)
+            .next(&self.state)
             .map(|at| if at > self.now { at } else { self.now.plus(RETRY_DELAY) });
         self.timers.next_deadline().map(|at| at.max(self.now.plus(Span(1)))).into_iter().chain(upkeep).min()
     }
@@ -130,7 +130,7 @@ impl VirtualLeader {
     /// Moves the time forward, and proposes what is due by then.
     pub fn advance(&mut self, now: Timestamp) {
         self.now = self.now.max(now);
-        if self.now >= self.next_window_tick && !self.replica.window().is_empty() {
+        if self.now >= self.next_window_tick && !self.state.window().is_empty() {
             self.next_window_tick = self.now.plus(WINDOW_TICK);
             let (commands, keys) = (self.now.minus(COMMAND_WINDOW), self.now.minus(IDEMPOTENCY_WINDOW));
             self.propose(Request::AdvanceWindow { commands, keys });
@@ -140,7 +140,7 @@ impl VirtualLeader {
 
     /// Breaks deadlocks. Returns whether there was one.
     pub fn end_stalls(&mut self) -> bool {
-        let runs: Vec<_> = self.replica.stalled_runs(self.now).take(STALLS_PER_COMMAND_MAX).collect();
+        let runs: Vec<_> = self.state.stalled_runs(self.now).take(STALLS_PER_COMMAND_MAX).collect();
         !runs.is_empty()
             && self.propose(Request::Agent(
                 AgentRequest::Instance(InstanceRequest::EndStalls(runs), Since),
@@ -153,33 +153,30 @@ impl VirtualLeader {
         let has_more = self.timers.take_tasks(self.now, batch.remaining_capacity(), &mut taken);
         let mut planned = 0;
         while let Some(slot) = taken.get(planned).filter(|_| batch.remaining_capacity() > 0) {
-            batch.plan(*slot, &self.replica, &mut self.timetables, self.now, Effort::All);
+            batch.plan(*slot, &self.state, &mut self.timetables, self.now, Effort::All);
             planned += 1;
         }
         let has_moved = !batch.moved.is_empty() && self.propose(Request::FireMoved(batch.moved));
         let has_fired = !batch.items.is_empty() && self.propose(Request::Fire(batch.items));
         let earliest = if has_moved || has_fired { self.now } else { self.now.plus(RETRY_DELAY) };
-        taken.into_iter().for_each(|slot| self.timers.release(slot, &self.replica, earliest));
+        taken.into_iter().for_each(|slot| self.timers.release(slot, &self.state, earliest));
         has_more || has_moved || has_fired
     }
 
     fn end_waits(&mut self) -> bool {
-        let waits = self.timers.take_waits(self.now, WAITS_PER_COMMAND_MAX, &self.replica);
+        let waits = self.timers.take_waits(self.now, WAITS_PER_COMMAND_MAX, &self.state);
         let has_ended = !waits.is_empty() && self.propose(Request::WaitsOver(waits.clone()));
-        self.timers.release_waits(&waits, &self.replica, self.now.plus(RETRY_DELAY));
+        self.timers.release_waits(&waits, &self.state, self.now.plus(RETRY_DELAY));
         has_ended
     }
 
     fn keep_up(&mut self) -> bool {
-        let unchecked = self.upkeep.business_days.step(&self.replica, self.now);
-        let correction = |task| {
-            self.timetables.of(task, &self.replica).ok()?.correction(task, self.replica.revision(task))
-        };
+        let unchecked = self.upkeep.business_days.step(&self.state, self.now);
+        let correction =
+            |task| self.timetables.of(task, &self.state).ok()?.correction(task, self.state.revision(task));
         let corrections = unchecked.into_iter().filter_map(correction).collect();
         self.upkeep.business_days.add(corrections);
 
-        self.upkeep
-            .wanted(&self.replica, self.now, Duration::ZERO)
-            .is_some_and(|request| self.propose(request))
+        self.upkeep.wanted(&self.state, self.now, Duration::ZERO).is_some_and(|request| self.propose(request))
     }
 }

@@ -82,7 +82,7 @@ impl AuditEvent {
     ///
     /// # Errors
     /// Those of the writer.
-    pub fn write_json(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub(crate) fn write_json(&self, out: &mut dyn Write) -> io::Result<()> {
         serde_json::to_writer(&mut *out, self)?;
         out.write_all(b"\n")
     }
@@ -91,7 +91,7 @@ impl AuditEvent {
     ///
     /// # Errors
     /// Those of the writer.
-    pub fn write_csv(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub(crate) fn write_csv(&self, out: &mut dyn Write) -> io::Result<()> {
         let seq = self.seq.to_string();
         let log_index = self.log_index.to_string();
         let data = self.data.to_string();

@@ -56,7 +56,7 @@ pub struct Replayed {
     /// Whether events were erased when their tenant was deleted. If so, no replica ever had this state hash.
     pub is_partial: bool,
     /// The resulting state, for further inspection.
-    pub replica: ClusterState,
+    pub state: ClusterState,
     /// The requested task at that point, if it existed.
     pub task: Option<Value>,
 }
@@ -65,8 +65,8 @@ impl Replayed {
     /// Renders the result as JSON.
     #[must_use]
     pub fn to_json(&self) -> Value {
-        let open = |status| self.replica.executions().values().filter(|open| open.status() == status).count();
-        let tenants: Vec<Value> = (self.replica.tenants().iter())
+        let open = |status| self.state.executions().values().filter(|open| open.status() == status).count();
+        let tenants: Vec<Value> = (self.state.tenants().iter())
             .map(|tenant| {
                 let head = tenant.head;
                 json!({ "tenant": &*tenant.name, "events": head.sequence, "hash": head.hash.to_string() })
@@ -77,7 +77,7 @@ impl Replayed {
             "log_index": self.log_index,
             "at": self.at.to_string(),
             "state_hash": (!self.is_partial).then(|| self.state_hash.to_string()),
-            "tasks": self.replica.tasks().len(),
+            "tasks": self.state.tasks().len(),
             "queued": open(Status::Queued),
             "running": open(Status::Running),
             "retrying": open(Status::Retrying),
@@ -139,11 +139,11 @@ pub fn replay(
         .and_then(|(task, tenant)| {
             // A tenant gets a new number each time it arrives.
             let name = archive.name(tenant);
-            let number = replayed.replica.tenant_number(original_of(&name).unwrap_or(&name));
-            replayed.replica.task(number.unwrap_or(tenant), task)
+            let number = replayed.state.tenant_number(original_of(&name).unwrap_or(&name));
+            replayed.state.task(number.unwrap_or(tenant), task)
         })
         .map(task_json);
-    let found = replayed.replica.state_hash();
+    let found = replayed.state.state_hash();
     // Without the erased events of deleted tenants, the state hash differs.
     let expected = archive.state().filter(|expected| *expected != found && !replayed.is_partial);
     if let (None, Some(expected)) = (until, expected) {
@@ -152,11 +152,11 @@ pub fn replay(
     Ok(Replayed {
         events: replayed.records,
         log_index: replayed.log_index,
-        at: replayed.replica.logged(),
+        at: replayed.state.logged(),
         state_hash: found,
         is_partial: replayed.is_partial,
         task,
-        replica: replayed.replica,
+        state: replayed.state,
     })
 }
 

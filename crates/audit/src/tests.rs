@@ -469,15 +469,15 @@ fn a_replay_stops_after_a_sequence_or_a_time() {
     let replayed = |options: &ReplayOptions| replay(&node, options, &mut Vec::new(), &mut |_, _| {});
     let until = Some(ReplayUntil::Instant(Timestamp(NOW + 2_000)));
     let early = replayed(&ReplayOptions { until, ..ReplayOptions::default() }).expect("intact");
-    assert_eq!(early.replica.tasks().len(), 1);
+    assert_eq!(early.state.tasks().len(), 1);
     let until = Some(ReplayUntil::Sequence(1));
     let which = replayed(&ReplayOptions { until, ..ReplayOptions::default() }).expect_err("two tenants");
     assert!(matches!(which, AuditError::WhichTenant { tenants: 2 }), "{which}");
     let named = ReplayOptions { until, tenant: Some("acme".into()), task: None };
-    assert_eq!(replayed(&named).expect("intact").replica.tasks().len(), 1);
+    assert_eq!(replayed(&named).expect("intact").state.tasks().len(), 1);
     let by_task = ReplayOptions { until, tenant: None, task: Some(TaskId(101)) };
     let by_task = replayed(&by_task).expect("intact");
-    assert_eq!(by_task.replica.tasks().len(), 3);
+    assert_eq!(by_task.state.tasks().len(), 3);
     assert_eq!(by_task.task.expect("created")["version"], 1);
     let unknown = ReplayOptions { task: Some(TaskId(9)), ..ReplayOptions::default() };
     assert!(matches!(replayed(&unknown), Err(AuditError::NoSuchTask { .. })));

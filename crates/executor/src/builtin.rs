@@ -26,7 +26,7 @@ pub type Reports =
     Arc<dyn Fn(String, String, String) -> BoxFuture<'static, Result<(String, String), String>> + Send + Sync>;
 
 /// Runs [`Action::Builtin`].
-pub struct BuiltinExecutor {
+pub(crate) struct BuiltinExecutor {
     housekeeping: Housekeeping,
     backups: Backups,
     reports: Reports,
@@ -42,7 +42,7 @@ impl std::fmt::Debug for BuiltinExecutor {
 impl BuiltinExecutor {
     /// Creates a node's executor.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         housekeeping: Housekeeping,
         backups: Backups,
         reports: Reports,

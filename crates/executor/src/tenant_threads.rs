@@ -40,6 +40,9 @@ pub async fn turn_for_tenant(tenant: &str, kind: u8) -> Option<OwnedSemaphorePer
 }
 
 /// Runs `work` in the pool, after the tenant's earlier reads. Dropping the future does not stop work that has begun.
-pub async fn run_for_tenant<T: Send + 'static>(tenant: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(crate) async fn run_for_tenant<T: Send + 'static>(
+    tenant: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
     Pool::Threads.run(Lane::Reading, tenant, work).await
 }

@@ -6,7 +6,7 @@ mod application;
 mod connection;
 mod control;
 mod http2;
-pub mod server;
+pub(crate) mod server;
 #[cfg(test)]
 mod tests;
 

@@ -32,7 +32,7 @@ pub(crate) async fn commit(
         // `try_join_all` starts its futures in order.
         try_join_all(proposals).await.map_err(|error| error.to_string())?;
     }
-    let expected = leader.replica().head(TenantId(1)).sequence;
+    let expected = leader.state().head(TenantId(1)).sequence;
     match replica.read(|state| state.head(TenantId(1)).sequence) {
         recorded if recorded == expected => Ok(()),
         recorded => Err(format!("it has {recorded} events instead of {expected}")),

@@ -141,7 +141,7 @@ pub struct RevokedToken {
     #[schema(required = true)]
     pub expires_at: Option<String>,
     /// When it was revoked.
-    pub revoked_at: String,
+    pub(crate) revoked_at: String,
     /// Who revoked the token.
     pub revoked_by: String,
 }

@@ -14,7 +14,7 @@ pub struct DelayExplanation {
     pub start_delay_ms: Option<u64>,
     /// How long after its deadline it ended, or is still open.
     #[schema(required = true)]
-    pub past_deadline_ms: Option<u64>,
+    pub(crate) past_deadline_ms: Option<u64>,
     /// Its longest wait.
     #[schema(required = true)]
     pub first_cause: Option<String>,

@@ -140,7 +140,7 @@ pub struct Destination {
     pub step: u8,
     /// The type of its channel.
     #[serde(rename = "type")]
-    pub channel_type: String,
+    pub(crate) channel_type: String,
     /// The address, if it is a mail recipient.
     #[schema(required = true)]
     pub recipient: Option<String>,

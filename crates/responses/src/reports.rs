@@ -27,7 +27,7 @@ pub struct Statistics {
     pub tasks: Vec<TaskMetrics>,
     /// The number of tasks with executions beyond `limit`; null if there are too many to count.
     #[schema(required = true)]
-    pub tasks_left_out: Option<usize>,
+    pub(crate) tasks_left_out: Option<usize>,
 }
 
 /// The statistics of one time step.

@@ -19,7 +19,7 @@ pub struct MasterKey {
     /// Notification channels of all tenants that are encrypted with it.
     pub channels: u64,
     /// The members that responded and do not have it.
-    pub missing_on: Vec<u64>,
+    pub(crate) missing_on: Vec<u64>,
 }
 
 impl MasterKey {

@@ -124,7 +124,7 @@ pub struct FlakyTest {
     pub failed: usize,
     /// The execution in which it was last flaky.
     #[schema(format = "uuid")]
-    pub last_execution_id: String,
+    pub(crate) last_execution_id: String,
     /// The scheduled time of that execution, or of its run.
     pub last_flaky_at: String,
     /// Why it failed there.

@@ -17,7 +17,7 @@ pub struct Timer {
     /// When it fires.
     pub at: String,
     /// When the first of the pending timers that it replaced was set, or else when it was. `max_delay` counts from here.
-    pub first_set_at: String,
+    pub(crate) first_set_at: String,
     /// Who set it.
     pub set_by: String,
     /// The given values of the task's parameters, without defaults. Null if none was given.

@@ -18,7 +18,7 @@ mod trace;
 
 pub use correlation::CorrelationId;
 pub use logging::{LogFormat, LoggingError, change_level, check_filter, is_level_overridden, start_logging};
-pub use metrics::{ExecutionEnding, HttpLabels, Metrics, OutcomeLabels, SpanOutcome, StatusClass};
+pub use metrics::{ExecutionEnding, HttpLabels, Metrics, SpanOutcome, StatusClass};
 pub use orderly_stop::begin_orderly_stop;
 pub use trace::{
     AttributeValue, RequestSpan, Span, SpanId, Spans, TraceId, TraceOptions, TraceSpanKind, TracedExecutor,

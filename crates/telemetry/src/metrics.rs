@@ -87,7 +87,7 @@ impl EncodeLabelValue for StatusClass {
 
 /// The labels of the executions' counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub struct OutcomeLabels {
+pub(crate) struct OutcomeLabels {
     /// How it ended.
     pub outcome: ExecutionEnding,
 }

@@ -164,7 +164,7 @@ impl History {
                 self.propose(Request::Report(Report { node, incarnation, sequence: self.reports, results }))?;
             }
             self.start_attempts().await?;
-            let waits = self.leader.replica().wait_notes(now).map(|(_, note)| note.first);
+            let waits = self.leader.state().wait_notes(now).map(|(_, note)| note.first);
             let new_waits: Vec<_> = waits.filter(|first| self.noted_waits.insert(*first)).collect();
             if !new_waits.is_empty() {
                 self.propose(Request::NoteWaits(new_waits, Since))?;
@@ -176,7 +176,7 @@ impl History {
     async fn start_attempts(&mut self) -> Result<(), String> {
         for record in std::mem::take(&mut self.leader.records) {
             let Event::TaskStarted { execution, .. } = record.event else { continue };
-            let replica = self.leader.replica();
+            let replica = self.leader.state();
             let Some(open) = replica.execution(execution) else { continue };
             // The run of a workflow starts too, but on no worker.
             let Some(grant) = open.grant().filter(|grant| grant.of_node() == Some(WORKER)) else { continue };

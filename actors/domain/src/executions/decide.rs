@@ -18,7 +18,7 @@ use crate::tasks::scheduling_rules::Requirement;
 ///
 /// A result under a fencing token that is not the running attempt's is refused, and the refusal is recorded.
 #[must_use]
-pub fn report(execution: &Execution, result: &AttemptResult, now: Timestamp) -> Event {
+pub(crate) fn report(execution: &Execution, result: &AttemptResult, now: Timestamp) -> Event {
     let current = execution.grant().map(|grant| grant.token);
     if current != Some(result.token) {
         return Event::TaskResultRefused { execution: execution.id, token: result.token, current };
@@ -141,13 +141,13 @@ pub(crate) fn stopped(execution: &Execution, cause: CancelCause, ended: Option<A
 
 /// Decides the outcome of an attempt whose worker is lost.
 #[must_use]
-pub fn lose(execution: &Execution, grant: &Grant) -> Event {
+pub(crate) fn lose(execution: &Execution, grant: &Grant) -> Event {
     revoked(execution, RequeueCause::WorkerLost { token: grant.token })
 }
 
 /// Decides the outcome of an attempt that was revoked from its worker or returned by it.
 #[must_use]
-pub fn revoked(execution: &Execution, cause: RequeueCause) -> Event {
+pub(crate) fn revoked(execution: &Execution, cause: RequeueCause) -> Event {
     let task = execution.task;
     let id = execution.id;
     if let Some(cause) = execution.cancelling {
@@ -173,7 +173,7 @@ pub fn revoked(execution: &Execution, cause: RequeueCause) -> Event {
 /// Cancels an execution: immediately if no worker holds it, otherwise once its worker confirms or its steps have ended. Returns
 /// `None` if cancellation was already requested.
 #[must_use]
-pub fn stop(execution: &Execution, cause: CancelCause) -> Option<Event> {
+pub(crate) fn stop(execution: &Execution, cause: CancelCause) -> Option<Event> {
     let task = execution.task;
     let id = execution.id;
     match &execution.stage {

@@ -101,7 +101,7 @@ pub struct StartOptions {
     /// Only in the state: the workers that have handed it back.
     pub hand_backs: Option<Box<HandBacks>>,
     /// Only in the state: the last attempt that was kept beyond its timeout.
-    pub overrun_token: Option<u64>,
+    pub(crate) overrun_token: Option<u64>,
     /// The execution's shard, if its step has `split`.
     pub shard: Option<Box<crate::workflows::split::TestShard>>,
     /// Whether its latest manual retry changed its values, or gave its workflow the current definition.
@@ -115,7 +115,7 @@ pub struct StartOptions {
     pub dates: Option<RunDates>,
     /// See [`RunRole::is_dated_step`](crate::starts::counting::RunRole::is_dated_step).
     #[serde(with = "Since::<26>")]
-    pub is_dated_step: bool,
+    pub(crate) is_dated_step: bool,
     /// Whether its requester has asked to repeat work.
     #[serde(with = "Since::<26>")]
     pub is_again: bool,

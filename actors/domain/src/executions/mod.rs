@@ -6,7 +6,7 @@
 pub mod artifact;
 pub mod bulk_operation;
 pub mod cause;
-pub mod decide;
+pub(crate) mod decide;
 pub mod error_line;
 pub mod failure;
 pub mod filter;

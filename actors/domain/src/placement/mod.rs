@@ -43,8 +43,9 @@ pub(crate) use self::demands::{Demand, Resource};
 pub(crate) use self::hosts::HostLane;
 pub use self::limits::{ConcurrencyLimit, LimitState};
 pub use self::lines::{Line, WaitNote};
-pub use self::queue::{Queue, QueueSnapshot};
-pub use self::shares::OVERTAKES_MAX;
+pub use self::queue::Queue;
+pub(crate) use self::queue::QueueSnapshot;
+pub(crate) use self::shares::OVERTAKES_MAX;
 pub use self::waits::WaitsFor;
 pub use self::worker::{Condition, Worker, Workers};
 

@@ -89,7 +89,7 @@ struct Lane {
 
 /// The part of the queue that a snapshot stores. The rest is derived from the executions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct QueueSnapshot {
+pub(crate) struct QueueSnapshot {
     rounds: Rounds,
     /// By tenant and level: the place in the round.
     since: Vec<((TenantId, u8), u64)>,

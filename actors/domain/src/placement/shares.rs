@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// How many priorities there are.
 pub(super) const LEVELS: usize = PRIORITY_MAX as usize + 1;
 /// How many grants may overtake a priority, or the oldest execution at a limit, before it gets the next one.
-pub const OVERTAKES_MAX: u32 = 100;
+pub(crate) const OVERTAKES_MAX: u32 = 100;
 
 /// A tenant's rank at one priority; the lowest goes first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -61,7 +61,7 @@ pub struct Predecessor {
     /// The predecessor's scheduled time.
     pub scheduled_at: Timestamp,
     /// The scheduled time before a manual move.
-    pub unmoved_at: Timestamp,
+    pub(crate) unmoved_at: Timestamp,
     /// Whether it was started for a date.
     pub is_backfill: bool,
 }

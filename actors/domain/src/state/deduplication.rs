@@ -358,7 +358,7 @@ impl ApplyContext<'_> {
 
 /// The timestamps of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CommandTimes {
+pub(crate) struct CommandTimes {
     /// When it was logged.
     pub at: Timestamp,
     /// When the client issued it, by its own clock.

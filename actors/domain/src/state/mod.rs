@@ -25,12 +25,12 @@
 pub(crate) mod accounts;
 pub(crate) mod apply;
 pub(crate) mod assertions;
-pub mod budget;
+pub(crate) mod budget;
 pub mod corrections;
 pub mod deduplication;
 mod dispatch;
 pub(crate) mod evolve;
-pub mod fencing;
+pub(crate) mod fencing;
 pub(crate) mod footprint;
 mod index;
 mod interning;

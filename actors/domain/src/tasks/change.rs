@@ -166,7 +166,7 @@ pub struct Lineage {
     pub overrides: Option<BTreeMap<Timestamp, Override>>,
     /// Who last changed when it calls what, unless that was its creator.
     #[serde(with = "Since::<24>")]
-    pub call_author: Option<Arc<str>>,
+    pub(crate) call_author: Option<Arc<str>>,
     /// The values that its parameters take from earlier results.
     #[serde(with = "Since::<24>")]
     pub watermarks: Option<Sealed>,

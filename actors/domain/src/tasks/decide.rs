@@ -26,7 +26,7 @@ use crate::messages::event::{CorrectionEvent, Event, PauseCause, SkipReason};
 use crate::messages::response::Rejection;
 
 /// The open executions that a decision may read.
-pub type OpenExecutions = BTreeMap<ExecutionId, Arc<Execution>>;
+pub(crate) type OpenExecutions = BTreeMap<ExecutionId, Arc<Execution>>;
 
 /// Rejects a new scheduled task that has no future instant.
 ///
@@ -53,7 +53,13 @@ pub(crate) fn is_ever_due(new: &NewTask, now: Timestamp) -> Result<(), Rejection
 /// implausible. The proposer computed the instants; they are only checked here against each other and the
 /// task. The proposer also applies jitter, which may be waived and never makes a fire early.
 #[must_use]
-pub fn fire(task: &Task, revision: u64, open: &OpenExecutions, item: &Due, now: Timestamp) -> Vec<Event> {
+pub(crate) fn fire(
+    task: &Task,
+    revision: u64,
+    open: &OpenExecutions,
+    item: &Due,
+    now: Timestamp,
+) -> Vec<Event> {
     let last = item.passed.map_or(item.due, |passed| passed.last);
     let repeats = Bug::RepeatedOccurrence.is_planted() && task.next.is_some_and(|next| next > item.due);
     let plausible = revision == item.revision
@@ -191,7 +197,7 @@ pub(crate) fn miss_moved(task: &Task, at: Timestamp, now: Timestamp) -> Vec<Even
 /// # Errors
 /// [`Rejection::OccurrencePassed`], [`Rejection::OccurrenceUnchanged`], [`Rejection::MovedIntoThePast`],
 /// [`AgentRejection::OccurrenceLent`], or [`Rejection::TooMany`].
-pub fn change_occurrence(
+pub(crate) fn change_occurrence(
     task: &Task,
     at: Timestamp,
     change: OccurrenceOverride,
@@ -232,7 +238,7 @@ pub fn change_occurrence(
 /// Decides a task's next instant under newer time zone data. An instant that is already due is settled as
 /// planned. After a change of business days, the proposer may also replace a due instant, or revive a finished task.
 #[must_use]
-pub fn replan(task: &Task, revision: u64, item: &Replanned, now: Timestamp) -> Option<Event> {
+pub(crate) fn replan(task: &Task, revision: u64, item: &Replanned, now: Timestamp) -> Option<Event> {
     let is_planned = match task.may_have_business_days() {
         true => task.next.unwrap_or(Timestamp::MAX) == item.before,
         false => task.next == Some(item.before) && item.before > now,
@@ -249,7 +255,7 @@ pub fn replan(task: &Task, revision: u64, item: &Replanned, now: Timestamp) -> O
 
 /// Decides to rewind a task to `now` if it was settled or changed under a clock that ran ahead.
 #[must_use]
-pub fn set_back(task: &Task, revision: u64, item: &SetBack, now: Timestamp) -> Option<Event> {
+pub(crate) fn set_back(task: &Task, revision: u64, item: &SetBack, now: Timestamp) -> Option<Event> {
     let plausible = item.next.is_none_or(|next| next > now) || item.next == task.next;
     let what = CorrectionEvent::Task { slot: task.slot, task: task.id, next: item.next, since: Since };
     (revision == item.revision && task.is_ahead(now) && plausible).then_some(Event::Corrected(what))
@@ -375,7 +381,7 @@ pub(crate) fn check_first_instant_unsettled(
 ///
 /// # Errors
 /// [`Rejection::Overdue`]: the proposer settles it and retries.
-pub fn nothing_overdue(task: &Task, now: Timestamp) -> Result<(), Rejection> {
+pub(crate) fn nothing_overdue(task: &Task, now: Timestamp) -> Result<(), Rejection> {
     let moved = task.next_moved().map(|(to, _)| to);
     match task.next.into_iter().chain(moved).min() {
         Some(due) if due <= now && task.phase() != Phase::Finished => Err(Rejection::Overdue { due }),

@@ -13,7 +13,7 @@ pub mod clock_skew;
 pub mod coming;
 pub mod date_changes;
 mod dates;
-pub mod decide;
+pub(crate) mod decide;
 pub mod definition;
 pub mod forecast;
 pub mod inputs;

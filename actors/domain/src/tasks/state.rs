@@ -86,7 +86,7 @@ pub struct Activity {
     pub lent: Option<Box<LentWindow>>,
     /// Who moved each of the moved occurrences.
     #[serde(with = "Since::<23>")]
-    pub moved_by: SparseBox<BTreeMap<Timestamp, Arc<str>>>,
+    pub(crate) moved_by: SparseBox<BTreeMap<Timestamp, Arc<str>>>,
     /// The number of its latest run; 0 before the first.
     #[serde(with = "Since::<23>")]
     pub last_number: u64,

@@ -44,11 +44,11 @@ pub struct PlannedStep {
     pub decision_reads: BTreeSet<usize>,
     /// The parameters that may be invalid when it runs: an error in one must not prevent a clean-up that does not
     /// use it.
-    pub unchecked_parameters: BTreeSet<String>,
+    pub(crate) unchecked_parameters: BTreeSet<String>,
     /// Whether a later step or the next run refers to it, so that its results are kept.
     pub is_read: bool,
     /// Whether a matrix comes from its result, which may then be longer.
-    pub feeds_matrix: bool,
+    pub(crate) feeds_matrix: bool,
     /// The rules of its executions.
     pub rules: Arc<SchedulingRules>,
     /// The definition of its executions: an ordinary task with the step's action.

@@ -79,7 +79,7 @@ fn the_wheel_plans_only_a_plain_schedule_that_is_not_far_behind() {
     let leader = leader_with(&[("acme", false), ("acme", true)]);
     let mut timetables = Timetables::default();
     let mut plan =
-        |slot, now| Batch::default().plan(slot, leader.replica(), &mut timetables, now, Effort::Quick);
+        |slot, now| Batch::default().plan(slot, leader.state(), &mut timetables, now, Effort::Quick);
 
     assert_eq!(plan(0, DUE), PlanOutcome::Due);
     assert_eq!(plan(0, DUE.plus(Span::hours(2))), PlanOutcome::Slow);
@@ -89,7 +89,7 @@ fn the_wheel_plans_only_a_plain_schedule_that_is_not_far_behind() {
 #[test]
 fn a_tenant_has_one_piece_at_a_time_and_gets_back_the_tasks_that_exceed_its_budget() {
     let leader = leader_with(&[("busy", true), ("busy", true), ("busy", true), ("quiet", true)]);
-    let replica = leader.replica();
+    let replica = leader.state();
     let clock = SlowClock(AtomicU64::new(0));
     let mut timetables = Timetables::default();
     let mut pooled = PooledPlanning::default();

@@ -55,7 +55,7 @@ pub struct Totals {
     /// The deadlines that were missed.
     pub missed_deadlines: u64,
     /// The mean time that a run and its steps were queued before they started.
-    pub mean_wait_ms: u64,
+    pub(crate) mean_wait_ms: u64,
     /// The longest such time.
     pub longest_wait_ms: u64,
     /// The mean time from the fire to the end, of the runs that have ended.

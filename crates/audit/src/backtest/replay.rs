@@ -134,10 +134,10 @@ impl<'a> Replay<'a> {
                 replay.take(input);
             }
         }
-        let replica = replay.cluster.leader.replica();
-        replay.outcomes.close(end, |id| Some(replica.execution(id)?.task));
+        let state = replay.cluster.leader.state();
+        replay.outcomes.close(end, |id| Some(state.execution(id)?.task));
         replay.workers.close(end);
-        let pools = replica.queue().limits(TENANT).filter_map(|(limit, it)| {
+        let pools = state.queue().limits(TENANT).filter_map(|(limit, it)| {
             if let ConcurrencyLimit::Pool(name) = limit { Some((name.clone(), it.capacity)) } else { None }
         });
         replay.pools = pools.collect_tree();
@@ -149,9 +149,9 @@ impl<'a> Replay<'a> {
         loop {
             for record in std::mem::take(&mut self.cluster.leader.records) {
                 self.outcomes.take(&record);
-                self.workers.take(&record, self.cluster.leader.replica());
+                self.workers.take(&record, self.cluster.leader.state());
             }
-            if !self.workers.lease(&mut self.cluster) && !self.cluster.leader.replica().left_over() {
+            if !self.workers.lease(&mut self.cluster) && !self.cluster.leader.state().left_over() {
                 return;
             }
             let now = self.cluster.leader.now();
@@ -257,7 +257,7 @@ impl<'a> Replay<'a> {
             (Some(proposed), _) => proposed.clone(),
             (None, recorded) => recorded.map_or(Ok(Proposed::Deleted), Proposed::of)?,
         };
-        let exists = self.cluster.leader.replica().saved(TENANT, subject).is_some();
+        let exists = self.cluster.leader.state().saved(TENANT, subject).is_some();
         let request = match (subject.clone(), value) {
             (Subject::Task(id), Proposed::Task(definition, is_paused)) => {
                 return self.put_task(id, *definition, is_paused, recorded);
@@ -303,7 +303,7 @@ impl<'a> Replay<'a> {
         if self
             .cluster
             .leader
-            .replica()
+            .state()
             .tasks_named(TENANT, definition.name.unscoped())
             .any(|other| other.id != task)
         {
@@ -319,7 +319,7 @@ impl<'a> Replay<'a> {
             .map_or(0, |it| it.lineage.runs.saturating_sub(recording.runs.get(&task).copied().unwrap_or(0)));
         definition.max_runs = definition.max_runs.map(|most| most.saturating_sub(earlier_runs));
         let saved = recorded.and_then(Saved::task);
-        let present = self.cluster.leader.replica().task(TENANT, task).map(|it| it.created_at);
+        let present = self.cluster.leader.state().task(TENANT, task).map(|it| it.created_at);
         let created_at = present
             .or(current.or(saved).map(|it| it.lineage.created_at))
             .filter(|at| at.0 > 0)

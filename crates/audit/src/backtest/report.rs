@@ -51,7 +51,7 @@ pub struct TaskDifference {
     /// The runs that happen only without it.
     pub disappeared: u64,
     /// Whether it loses all its runs, although the change neither deletes nor pauses it.
-    pub stops_running: bool,
+    pub(crate) stops_running: bool,
 }
 
 /// The share of a pool's capacity that is in use, in thousandths, without and with the change.

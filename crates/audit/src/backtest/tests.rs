@@ -133,7 +133,7 @@ impl World {
     }
 
     fn react(&mut self, record: &Record) {
-        let Some(open) = record.event.execution().and_then(|id| self.leader.replica().execution(id)).cloned()
+        let Some(open) = record.event.execution().and_then(|id| self.leader.state().execution(id)).cloned()
         else {
             return;
         };
@@ -185,7 +185,7 @@ impl World {
 
     fn end(&mut self, execution: ExecutionId, token: u64, outcome: AttemptOutcome) {
         let (open, now) =
-            (self.leader.replica().execution(execution).expect("open").clone(), self.leader.now());
+            (self.leader.state().execution(execution).expect("open").clone(), self.leader.now());
         if open.grant().is_some_and(|grant| grant.is_leased()) {
             return self.request(Request::CompleteAttempt { execution, token, outcome });
         }
@@ -317,7 +317,7 @@ fn record(seed: u64, tasks: &[Definition]) -> Recording {
             None => {}
         }
     }
-    let state = SchedulingState::of(world.leader.replica(), TENANT, end).expect("few tasks");
+    let state = SchedulingState::of(world.leader.state(), TENANT, end).expect("few tasks");
     let mut recording = Recording::new(SchedulingState::decode(&state.encode()).expect("decodes"), START);
     world.history.iter().for_each(|record| recording.take(record));
     recording

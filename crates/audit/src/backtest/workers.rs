@@ -276,7 +276,7 @@ impl<'a> Workers<'a> {
         while let Some((execution, action)) =
             self.due.first_entry().filter(|it| it.key().0 <= now).map(|it| it.remove())
         {
-            let Some(open) = cluster.leader.replica().execution(execution) else { continue };
+            let Some(open) = cluster.leader.state().execution(execution) else { continue };
             let _ = match action {
                 Action::Cancel => cluster.submit(Request::CancelExecution { execution }),
                 Action::Decide(is_granted, parameters) => {

@@ -298,7 +298,7 @@ impl Backup {
         if replayed.records == 0 {
             return Err(RestoreError::Until("there are no events up to that point".into()));
         }
-        Ok((replayed.log_index, replayed.replica))
+        Ok((replayed.log_index, replayed.state))
     }
 
     fn point(

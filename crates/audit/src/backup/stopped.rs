@@ -59,7 +59,7 @@ pub fn rescue(
     let replayed =
         replayed.map_err(|error| AuditError::Broken { tenant: archive.name(error.tenant), fault: error })?;
     let replica = LocalReplica::default();
-    replica.replace(replayed_through, replayed.replica);
+    replica.replace(replayed_through, replayed.state);
     let (later, next) = apply_entries(&replica, &log)?;
     let hold = archive.log().hold();
     let events: Events = Box::new(move |tenant, after| {

@@ -16,7 +16,7 @@ use crate::persistence::ANY_SIZE;
 use crate::persistence::failure::{HashChainError, HashChainErrorKind};
 
 /// Maximum size of a block. A larger record gets a block of its own.
-pub const BLOCK_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const BLOCK_BYTES_MAX: usize = 64 * 1024;
 
 const VERSION: u8 = 1;
 const HASH_BYTES: usize = 32;

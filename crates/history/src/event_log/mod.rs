@@ -60,7 +60,7 @@ pub(crate) use self::pruning::ExpiredFiles;
 pub use self::pruning::PruneGuard;
 pub(crate) use self::segment_set::owner_of;
 pub use arrivals::arrival_begin;
-pub use block::{BLOCK_BYTES_MAX, pack, unpack};
+pub use block::{pack, unpack};
 pub(crate) use extents::{Extent, ExtentKind};
 pub(crate) use fetched::{FetchError, last_sequence};
 pub use merging::{Merged, merged, merged_from};

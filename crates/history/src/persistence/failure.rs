@@ -125,7 +125,7 @@ impl Failure {
 
     /// Converts the failure to an I/O error.
     #[must_use]
-    pub fn to_io(&self) -> io::Error {
+    pub(crate) fn to_io(&self) -> io::Error {
         let kind = match self {
             Self::Storage(error) | Self::Files(error) => error.kind(),
             Self::Damaged(_) | Self::Row { .. } | Self::Diverged { .. } => io::ErrorKind::InvalidData,

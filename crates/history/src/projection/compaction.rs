@@ -38,7 +38,7 @@ const FOLD_BATCH_RECORDS: usize = 8_192;
 #[derive(Debug, Default)]
 pub(super) struct CompactionSnapshot {
     pub(super) log_index: u64,
-    pub(super) replica: ClusterState,
+    pub(super) state: ClusterState,
     pub(super) models: Models,
     /// Whether it lacks the data of a tenant that was deleted later.
     pub(super) is_partial: bool,
@@ -64,7 +64,7 @@ impl CompactionSnapshot {
     /// Folds later records, up to and including those of log entry `through`.
     pub(super) fn advance(&mut self, log: &EventLog, through: u64) -> Result<(), Failure> {
         let reached =
-            |tenant: TenantId| self.replica.tenants().get(tenant.0 as usize).map_or(0, |t| t.head.sequence);
+            |tenant: TenantId| self.state.tenants().get(tenant.0 as usize).map_or(0, |t| t.head.sequence);
         let chains: Vec<_> = log.heads().into_keys().map(|tenant| (tenant, reached(tenant) + 1)).collect();
         for record in merged_from(log, chains)? {
             let record = record?;
@@ -72,7 +72,7 @@ impl CompactionSnapshot {
                 break;
             }
             self.is_partial |= record.is_erased() && record.header.origin.is_none();
-            self.replica.evolve(&record);
+            self.state.evolve(&record);
             self.models.fold(&record, &NullStorage)?;
             if self.models.unflushed >= FOLD_BATCH_RECORDS {
                 self.drop_finished_executions();
@@ -85,7 +85,7 @@ impl CompactionSnapshot {
 
     /// Drops all data of a tenant that was deleted later.
     pub(super) fn forget(&mut self, tenant: TenantId) -> Result<(), Failure> {
-        self.replica.forget_tenant(tenant);
+        self.state.forget_tenant(tenant);
         self.is_partial = true;
         self.models.ledgers.forget(tenant, &NullStorage)?;
         self.models.forget(tenant, &NullStorage)
@@ -136,9 +136,9 @@ impl CompactionSnapshot {
     }
 
     fn write_to(&self, begins: &BTreeMap<TenantId, ChainHead>, to: &mut dyn io::Write) -> io::Result<()> {
-        let chains = (0..).map(TenantId).zip(self.replica.tenants()).map(|(number, tenant)| {
+        let chains = (0..).map(TenantId).zip(self.state.tenants()).map(|(number, tenant)| {
             // An arriving hash chain without records is listed like any other empty one.
-            let has_records = tenant.head != self.replica.chain_begin(number);
+            let has_records = tenant.head != self.state.chain_begin(number);
             SnapshotChain {
                 tenant: tenant.name.clone(),
                 begin: begins.get(&number).copied().filter(|_| has_records).unwrap_or_default(),
@@ -148,7 +148,7 @@ impl CompactionSnapshot {
         let open: Vec<Arc<ExecutionRow>> = self.models.executions.all().collect();
         let header = SnapshotHeader {
             log_index: self.log_index,
-            at: self.replica.logged(),
+            at: self.state.logged(),
             chains: chains.collect(),
             statistics: self.models.statistics.len() as u64,
             open: open.len() as u64,
@@ -160,13 +160,13 @@ impl CompactionSnapshot {
             write_part(&[&tenant.0.to_be_bytes()[..], &statistics.encode()].concat(), to)?;
         }
         for row in open {
-            write_part(&row.encode_beside(&self.replica), to)?;
+            write_part(&row.encode_beside(&self.state), to)?;
         }
         for (key, value) in self.models.ledgers.rows() {
             write_part(&key, to)?;
             write_part(value, to)?;
         }
-        self.replica.freeze().write_to(to)
+        self.state.freeze().write_to(to)
     }
 }
 

@@ -30,7 +30,7 @@ use super::workflow::WorkflowRow;
 use crate::persistence::ANY_SIZE;
 
 /// Number of most recent attempts that a row keeps.
-pub const ATTEMPTS_KEPT: usize = 100;
+pub(crate) const ATTEMPTS_KEPT: usize = 100;
 /// Maximum size of the artifact lists of a row. The event log still has the lists of older attempts.
 const ARTIFACT_LISTS_BYTES_MAX: usize = 256 * 1024;
 

@@ -71,7 +71,7 @@ pub use self::quarter_hours::QUARTER_HOUR;
 pub use self::sparse_index::{Mark, MarkedPage};
 pub use attempt_worker::AttemptWorker;
 pub use event_digests::{DIGEST_EVENTS, EventDigest, UNDIGESTED_EVENTS_MAX};
-pub use execution::{ATTEMPTS_KEPT, AttemptEnding, AttemptRow, ExecutionRow, Progress, Reason};
+pub use execution::{AttemptEnding, AttemptRow, ExecutionRow, Progress, Reason};
 pub use failure_groups::{CauseCount, CauseCounts};
 pub use handle::{Projections, Pruned};
 pub use listing::{ExecutionPage, ExecutionQuery};

@@ -57,7 +57,7 @@ pub struct Checkpoint {
     pub log_index: u64,
     /// The first record of an unwritten execution, if any. Such executions are folded again from there.
     #[serde(with = "Since::<12>")]
-    pub deferred_since: Option<u64>,
+    pub(crate) deferred_since: Option<u64>,
 }
 
 /// The model data written in a batch.

@@ -66,7 +66,7 @@ impl Until {
 #[derive(Debug, Default)]
 pub struct Replayed {
     /// The state.
-    pub replica: ClusterState,
+    pub state: ClusterState,
     /// How many records led to it.
     pub records: u64,
     /// The log index of the last of them.
@@ -79,9 +79,9 @@ pub struct Replayed {
 impl Replayed {
     /// Starts from the state of a compaction snapshot.
     #[must_use]
-    pub fn from_snapshot(header: &SnapshotHeader, replica: ClusterState) -> Self {
+    pub fn from_snapshot(header: &SnapshotHeader, state: ClusterState) -> Self {
         let records = header.chains.iter().map(|chain| chain.head.sequence).sum();
-        Self { replica, records, log_index: header.log_index, is_partial: header.is_partial }
+        Self { state, records, log_index: header.log_index, is_partial: header.is_partial }
     }
 }
 
@@ -142,10 +142,10 @@ pub fn fold<E>(
             break;
         }
         replayed.is_partial |= record.is_erased() && record.header.origin.is_none();
-        replayed.replica.evolve(&record);
+        replayed.state.evolve(&record);
         replayed.records += 1;
         replayed.log_index = header.log_index;
-        visit(&record, &replayed.replica);
+        visit(&record, &replayed.state);
         if until == Some(Until::Record { tenant: header.tenant, sequence: header.sequence }) {
             break;
         }

@@ -200,7 +200,7 @@ pub fn dates(from: Option<Day>, to: Option<Day>, today: Day) -> RangeInclusive<D
 }
 
 /// Whether an occurrence with this verdict needs an explanation.
-pub fn is_exception(verdict: Verdict) -> bool {
+pub(crate) fn is_exception(verdict: Verdict) -> bool {
     !matches!(verdict, Verdict::Done | Verdict::Pending)
 }
 

@@ -13,7 +13,7 @@ pub struct Rerun {
     /// The business date.
     pub date: String,
     /// Whether the rerun has started. It has not if the request had no `confirm`.
-    pub is_started: bool,
+    pub(crate) is_started: bool,
     /// The tasks, each after those that it needs.
     pub tasks: Vec<RerunTask>,
 }

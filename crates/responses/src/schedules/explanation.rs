@@ -99,7 +99,7 @@ pub struct Instant {
     pub explanation: String,
     /// The leader's timestamp on the log entry that settled the occurrence.
     #[schema(required = true)]
-    pub settled_at: Option<String>,
+    pub(crate) settled_at: Option<String>,
     /// Milliseconds from the scheduled time to that timestamp, if the occurrence fired.
     #[schema(required = true)]
     pub lateness_ms: Option<u64>,
@@ -108,7 +108,7 @@ pub struct Instant {
     pub execution_id: Option<String>,
     /// The execution's status.
     #[schema(required = true)]
-    pub execution_status: Option<String>,
+    pub(crate) execution_status: Option<String>,
     /// The index of the log entry that settled the occurrence.
     #[schema(required = true)]
     pub log_index: Option<u64>,

@@ -50,7 +50,7 @@ pub struct AuditedFire {
     pub explanation: Option<String>,
     /// The leader's timestamp on the log entry that settled the occurrence.
     #[schema(required = true)]
-    pub settled_at: Option<String>,
+    pub(crate) settled_at: Option<String>,
     /// Milliseconds from the scheduled time to that timestamp, or to `handled_at`, if the occurrence fired.
     #[schema(required = true)]
     pub lateness_ms: Option<u64>,
@@ -71,7 +71,7 @@ pub struct AuditedFire {
     pub lent_to: Option<String>,
     /// When that host started or skipped it, which may be long before `settled_at`. Absent if that is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub handled_at: Option<String>,
+    pub(crate) handled_at: Option<String>,
     /// The key, if the occurrence is a timer. Absent otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timer_key: Option<String>,

@@ -98,7 +98,7 @@ impl ReadModels {
     ///
     /// # Errors
     /// [`HistoryError`].
-    pub fn last_definition(
+    pub(crate) fn last_definition(
         &self,
         tenant: TenantId,
         task: TaskId,
@@ -122,7 +122,7 @@ impl ReadModels {
     ///
     /// # Errors
     /// [`HistoryError`].
-    pub fn executions_where(
+    pub(crate) fn executions_where(
         &self,
         tenant: TenantId,
         query: &ExecutionQuery,
@@ -149,7 +149,7 @@ impl ReadModels {
     ///
     /// # Errors
     /// [`HistoryError`].
-    pub fn scan_executions(
+    pub(crate) fn scan_executions(
         &self,
         tenant: TenantId,
         filter: &ExecutionFilter,
@@ -163,7 +163,7 @@ impl ReadModels {
     ///
     /// # Errors
     /// [`HistoryError`].
-    pub fn scan_oldest(
+    pub(crate) fn scan_oldest(
         &self,
         tenant: TenantId,
         filter: &ExecutionFilter,
@@ -192,7 +192,7 @@ impl ReadModels {
     ///
     /// # Errors
     /// [`HistoryError`].
-    pub fn count_causes(
+    pub(crate) fn count_causes(
         &self,
         tenant: TenantId,
         filter: &ExecutionFilter,
@@ -204,7 +204,7 @@ impl ReadModels {
     ///
     /// # Errors
     /// [`HistoryError`].
-    pub fn fired_timer(
+    pub(crate) fn fired_timer(
         &self,
         tenant: TenantId,
         task: TaskId,
@@ -218,7 +218,7 @@ impl ReadModels {
     ///
     /// # Errors
     /// [`HistoryError`], also while the ledger is catching up.
-    pub fn read_ledger(
+    pub(crate) fn read_ledger(
         &self,
         tenant: TenantId,
         now: Timestamp,
@@ -233,7 +233,7 @@ impl ReadModels {
     ///
     /// # Errors
     /// [`HistoryError`].
-    pub fn ledger_tasks(
+    pub(crate) fn ledger_tasks(
         &self,
         tenant: TenantId,
         attention_at: Option<Timestamp>,
@@ -257,14 +257,14 @@ impl ReadModels {
         tenant: TenantId,
         (from, to): TimeWindow,
     ) -> Result<Vec<(Timestamp, ExecutionAggregates)>, HistoryError> {
-        self.projections.quarters(tenant, from, to).map_err(|failure| failed(&failure))
+        self.projections.quarter_hours(tenant, from, to).map_err(|failure| failed(&failure))
     }
 
     /// Calls the visitor with the scheduled time and summary of each execution of these tasks in the range.
     ///
     /// # Errors
     /// [`HistoryError`].
-    pub fn each_of_tasks(
+    pub(crate) fn each_of_tasks(
         &self,
         tenant: TenantId,
         tasks: &BTreeSet<TaskId>,
@@ -291,7 +291,7 @@ impl ReadModels {
     ///
     /// # Errors
     /// [`HistoryError`].
-    pub fn has_more_executions(
+    pub(crate) fn has_more_executions(
         &self,
         tenant: TenantId,
         tasks: &BTreeSet<TaskId>,
@@ -304,7 +304,7 @@ impl ReadModels {
     }
 
     /// Returns the digest of the `length` events after a sequence; `None` if they must be read individually.
-    pub fn event_digest(
+    pub(crate) fn event_digest(
         &self,
         tenant: TenantId,
         after: u64,
@@ -388,7 +388,7 @@ impl ReadModels {
     ///
     /// # Errors
     /// [`HistoryError`].
-    pub fn bearing_on(
+    pub(crate) fn bearing_on(
         &self,
         tenant: TenantId,
         after: u64,

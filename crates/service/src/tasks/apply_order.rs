@@ -23,7 +23,7 @@ type Item = (Arc<str>, TaskChangeRequest);
 /// The tasks as they will be after the changes.
 struct PlannedState<'a> {
     changes: BTreeMap<TaskId, Item>,
-    replica: &'a ClusterState,
+    state: &'a ClusterState,
     caller: &'a Caller,
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn ordered(
 
 impl PlannedState<'_> {
     fn present(&self, task: TaskId) -> Option<&Task> {
-        self.replica.task(self.replica.tenant_number(self.caller.tenant())?, task)
+        self.state.task(self.state.tenant_number(self.caller.tenant())?, task)
     }
 
     fn after(&self, task: TaskId) -> Vec<TaskId> {
@@ -78,7 +78,7 @@ impl PlannedState<'_> {
     fn waits(&self, task: TaskId) -> Vec<TaskId> {
         let mut awaited: Vec<_> = match self.changes.get(&task).and_then(|(_, change)| change.definition()) {
             Some(definition) => definition.awaited_tasks().collect(),
-            None => self.present(task).iter().flat_map(|task| self.replica.awaited_by_date(task)).collect(),
+            None => self.present(task).iter().flat_map(|task| self.state.awaited_by_date(task)).collect(),
         };
         awaited.retain(|other| *other != task);
         awaited

@@ -87,7 +87,7 @@ pub struct ConvertedTask {
     /// The task definition in the API's format.
     pub definition: Value,
     /// The name under which release 0.1.0 imported the job, so that another import updates that task.
-    pub former_name: Option<String>,
+    pub(crate) former_name: Option<String>,
 }
 
 /// The result of an import.

@@ -89,7 +89,7 @@ impl From<&Hosts> for TaskHosts {
 
 /// The `hosts` of a task, with the `order` that a definition has beside them.
 #[derive(Debug)]
-pub struct OrderedHosts {
+pub(crate) struct OrderedHosts {
     pub(super) hosts: Box<Hosts>,
     pub(super) order: Option<HostOrder>,
 }

@@ -79,7 +79,7 @@ impl fmt::Display for Warning {
 
 /// The names in a line's comment such as `# escapement: ignore hosts, syntax`. A reason may follow the last name.
 #[must_use]
-pub fn silenced_in(line: &str) -> Vec<&str> {
+pub(crate) fn silenced_in(line: &str) -> Vec<&str> {
     let mut comments = line.split('#').skip(1).filter_map(|it| it.trim_start().strip_prefix("escapement:"));
     let list = comments.find_map(|comment| comment.trim_start().strip_prefix("ignore"));
     let mut names = Vec::new();

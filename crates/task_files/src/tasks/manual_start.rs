@@ -178,7 +178,7 @@ impl ManualStart {
 
     /// Whether a job has `on`.
     #[must_use]
-    pub fn is_narrowed(&self) -> bool {
+    pub(crate) fn is_narrowed(&self) -> bool {
         self.selectors.iter().any(Option::is_some)
     }
 }

@@ -85,12 +85,17 @@ use serde_json::Value;
 pub use self::approval::{approval_values, written_parameters};
 pub(crate) use self::built_in_step::written_value;
 pub use self::call_values::placed_calls;
+pub use self::compiler::Compiled;
+pub use self::dates::{business_calendar_pointer, unfit_calendars};
 pub use self::definition::TaskDefinition;
 pub use self::definition::description;
 pub use self::definition::labels;
 pub use self::enums::State;
 pub use self::enums::TaskKind;
 pub use self::http_call::url_error;
+pub use self::joins::date_errors;
+pub(crate) use self::lints::silenced_in;
+pub use self::lints::{Lint, Warning};
 pub(crate) use self::literal_braces::escape_imported;
 pub use self::manual_start::{BulkRunRequest, ManualStart, RunRequest, host_terms};
 pub use self::minimal::defaults;
@@ -112,23 +117,19 @@ pub use self::program::ProgramsOffered;
 pub use self::program::is_program;
 pub use self::rates::{parse_rate, read_rate};
 pub(crate) use self::reusable::step_file_errors;
+pub use self::reusable::{is_file as is_step_file, new_step_versions};
 pub use self::script_checks::is_shell_command;
 pub use self::short_forms::{SCRIPT_FIELDS, written_pointer};
+pub use self::standard_steps::{StandardStep, standard_step, standard_steps};
 pub use self::steps::placed_actions;
-pub use self::steps::{step_pointer, steps_pointer};
-pub use self::trigger::relative_time_error;
-pub use self::without_cluster::validate_without_cluster;
-pub use self::{
-    compiler::Compiled,
-    dates::{business_calendar_pointer, unfit_calendars},
-    joins::date_errors,
-    lints::{Lint, Warning, silenced_in},
-    reusable::{is_file as is_step_file, new_step_versions},
-    standard_steps::{StandardStep, standard_step, standard_steps},
-    successors::{complete_successor, keep_stored_utc, loses_inherited_zone, written_predecessors, zone_of},
-    warnings::named_warnings,
-    without_cluster::{compile_without_cluster, errors_beside},
+pub use self::steps::step_pointer;
+pub use self::successors::{
+    complete_successor, keep_stored_utc, loses_inherited_zone, written_predecessors, zone_of,
 };
+pub use self::trigger::relative_time_error;
+pub use self::warnings::named_warnings;
+pub use self::without_cluster::validate_without_cluster;
+pub use self::without_cluster::{compile_without_cluster, errors_beside};
 use escapement_executor::ProcessRules;
 use escapement_formats::json::{Node, ValidationError};
 pub use program_limits::{memory_size, storage_size};

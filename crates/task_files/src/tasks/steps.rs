@@ -192,7 +192,7 @@ impl From<domain::Step> for WorkflowStep {
 
 /// Where a task's document has its steps: `/steps` in the short form, and otherwise `/action/steps`.
 #[must_use]
-pub fn steps_pointer(task: Node<'_>) -> &'static str {
+pub(crate) fn steps_pointer(task: Node<'_>) -> &'static str {
     let is_short = task.field("steps").is_some_and(|steps| steps.shape() != Shape::Null);
     if is_short { "/steps" } else { "/action/steps" }
 }

@@ -182,7 +182,7 @@ request_body! {
 
 /// A trigger with the fields that a document has inside it, and a definition beside it.
 #[derive(Debug)]
-pub struct TriggerWithOptions {
+pub(crate) struct TriggerWithOptions {
     pub(super) trigger: domain::Trigger,
     /// The options of each part. Missing ones have their defaults.
     pub(super) options: Vec<TriggerOptions>,

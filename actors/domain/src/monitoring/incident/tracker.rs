@@ -55,7 +55,7 @@ pub struct Incident {
     /// When it was first reported; absent while it is below the threshold.
     pub reported_at: Option<Timestamp>,
     /// When it was last reported or reminded of.
-    pub reminded_at: Timestamp,
+    pub(crate) reminded_at: Timestamp,
     /// The number of escalation steps that it has reached.
     pub escalated: u8,
     /// The incident's acknowledgement.

@@ -13,7 +13,7 @@ const EARLY_PING_DIVISOR: u64 = 10;
 
 /// The state that a monitor is in.
 #[must_use]
-pub fn state(monitor: &Monitor, task: &Task) -> MonitorState {
+pub(crate) fn state(monitor: &Monitor, task: &Task) -> MonitorState {
     match monitor.succeeded {
         _ if task.phase() == Phase::Paused => MonitorState::Paused,
         Some(false) => MonitorState::Down,
@@ -58,7 +58,7 @@ pub(crate) fn after_ping(
 /// The open run that a ping belongs to. A start with the identifier of an open run repeats its start, and does
 /// not extend its deadline.
 #[must_use]
-pub fn run_of(monitor: &Monitor, kind: PingKind, run_id: Option<u128>) -> Option<MonitorRun> {
+pub(crate) fn run_of(monitor: &Monitor, kind: PingKind, run_id: Option<u128>) -> Option<MonitorRun> {
     let with_id = |id| monitor.runs.iter().find(|run| run.run_id == id);
     let run = match (kind, run_id) {
         (PingKind::Start | PingKind::Log, _) => with_id(run_id),

@@ -8,7 +8,7 @@
 //! job reports a failure or a deadline passes. Does not contain: ping URLs, of which the state holds only
 //! digests.
 
-pub mod decide;
+pub(crate) mod decide;
 mod messages;
 mod state;
 

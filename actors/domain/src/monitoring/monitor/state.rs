@@ -85,7 +85,7 @@ pub struct Expectation {
     pub at: Timestamp,
     /// When this was recorded. For an overdue ping the grace period counts from here, so that a job can retry
     /// after an outage of the cluster.
-    pub recorded_at: Timestamp,
+    pub(crate) recorded_at: Timestamp,
     /// Whether its time has passed.
     pub is_overdue: bool,
 }
@@ -117,7 +117,7 @@ pub struct Monitor {
     /// The time and kind of the last ping, other than a log message.
     pub last_ping: Option<(Timestamp, PingKind)>,
     /// When the last run began: at its start ping or, without one, at its only ping.
-    pub last_run_at: Option<Timestamp>,
+    pub(crate) last_run_at: Option<Timestamp>,
     /// Whether the last execution with an outcome succeeded.
     pub succeeded: Option<bool>,
     /// The monitor's open runs, oldest first.

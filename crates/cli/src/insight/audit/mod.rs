@@ -469,20 +469,20 @@ fn replay(
 
 /// Formats a state with its tenants and, if requested, one task.
 fn state(replayed: &Replayed) -> String {
-    let replica = &replayed.replica;
+    let state = &replayed.state;
     let mut sheet = Sheet::default();
     sheet.line("events", replayed.events.to_string());
     sheet.line("log index", replayed.log_index.to_string());
     sheet.line("at", replayed.at.to_string());
     sheet.line("state hash", or_dash(&(!replayed.is_partial).then_some(&replayed.state_hash)));
-    sheet.line("tasks", replica.tasks().len().to_string());
+    sheet.line("tasks", state.tasks().len().to_string());
     for status in [Status::Queued, Status::Running, Status::Retrying] {
-        let count = replica.executions().values().filter(|open| open.status() == status).count();
+        let count = state.executions().values().filter(|open| open.status() == status).count();
         sheet.line(status.name(), count.to_string());
     }
     let mut tenants =
         Table::new(["TENANT", ">EVENTS", "HASH OF LAST EVENT"]).narrowing(&[Narrow::Below("HASH")]);
-    for tenant in replica.tenants() {
+    for tenant in state.tenants() {
         tenants.row([
             tenant.name.to_string(),
             tenant.head.sequence.to_string(),

@@ -29,7 +29,7 @@ const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Values for the variables that definition files declare.
 #[derive(Clone, Debug, Default, Args)]
 #[command(about = None, long_about = None)]
-pub struct VariableOptions {
+pub(crate) struct VariableOptions {
     /// Set a variable that a file declares under `vars`; repeatable
     #[arg(long = "var", value_name = "NAME=VALUE", value_parser = assignment)]
     assignments: Vec<(String, String)>,
@@ -60,7 +60,7 @@ impl VariableOptions {
 ///
 /// # Errors
 /// [`Failure`] with the file and the position in it.
-pub fn load_files(paths: &[PathBuf], variables: &VariableOptions) -> Result<Definitions, Failure> {
+pub(crate) fn load_files(paths: &[PathBuf], variables: &VariableOptions) -> Result<Definitions, Failure> {
     Loader::of_paths(paths, variables)?.finish()
 }
 

@@ -47,7 +47,7 @@ pub struct Manifest {
 
 /// The contents of one or more files.
 #[derive(Clone, Debug, Default)]
-pub struct Definitions {
+pub(crate) struct Definitions {
     /// The tasks, in the order of the files.
     pub tasks: Vec<Manifest>,
     pub(crate) settings: Vec<Setting>,

@@ -21,5 +21,6 @@ pub(crate) mod successors;
 
 pub use self::check::CheckCommand;
 pub(crate) use self::check::assumed_id;
-pub use self::loading::{VariableOptions, load_files};
-pub use self::manifest::{Definitions, Manifest};
+pub(crate) use self::loading::{VariableOptions, load_files};
+pub(crate) use self::manifest::Definitions;
+pub use self::manifest::Manifest;

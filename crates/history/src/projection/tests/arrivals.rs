@@ -131,7 +131,7 @@ async fn assert_starts(world: &World, storage: &Arc<FakeStorage>, peer: Option<A
     assert_eq!(projections.verify(ARRIVED, Some(head)), Ok(head));
     projections.stop().await.expect("written");
     let replayed = replay(&EventLog::open(storage.files()).expect("opens"), None).expect("intact");
-    assert_eq!(replayed.replica.state_hash(), world.replica.read(ClusterState::state_hash));
+    assert_eq!(replayed.state.state_hash(), world.replica.read(ClusterState::state_hash));
     projections.statistics(ARRIVED)
 }
 

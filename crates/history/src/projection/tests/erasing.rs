@@ -110,7 +110,7 @@ fn a_deleted_tenants_data_is_in_no_file_and_other_tenants_are_unchanged() {
     }
     assert!(log.walk_from(GLOBEX, 1).all(|record| record.is_ok_and(|record| !record.is_erased())));
     let replayed = replay(&log, None).expect("intact");
-    assert!(replayed.is_partial && replayed.replica.tasks().len() == 2);
+    assert!(replayed.is_partial && replayed.state.tasks().len() == 2);
 
     // Rebuilt read models contain only the remaining data, as does a node that fetches it.
     let rebuilt = Arc::new(FakeStorage::with(storage.files()));

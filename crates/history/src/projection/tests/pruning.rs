@@ -78,7 +78,7 @@ fn pruned_from(mut world: World, tenants: &[TenantId], bytes_min: u64) -> (World
 #[track_caller]
 fn assert_leads_to(log: &EventLog, world: &World) {
     let replayed = replay(log, None).expect("intact");
-    assert_eq!(replayed.replica.state_hash(), world.replica.read(ClusterState::state_hash));
+    assert_eq!(replayed.state.state_hash(), world.replica.read(ClusterState::state_hash));
     for tenant in [TenantId::CLUSTER, ACME, GLOBEX] {
         let head = world.head(tenant);
         assert_eq!(log.verify(tenant, Some(head)), Ok(head));
@@ -141,7 +141,7 @@ fn a_crash_during_pruning_leaves_a_complete_log() {
         }
         begun += u32::from(log.compaction_snapshot().is_some());
         let replayed = replay(&log, None).expect("intact");
-        assert!(replayed.log_index > 0 && replayed.replica.tasks().len() == 2);
+        assert!(replayed.log_index > 0 && replayed.state.tasks().len() == 2);
     }
     assert!(begun > 0);
     assert_leads_to(&EventLog::open(files).expect("opens"), &world);

@@ -14,7 +14,7 @@ proptest! {
         let (world, storage) = folded(|world| world.play(&numbers));
         let log = EventLog::open(storage.files()).expect("opens");
         let replayed = replay(&log, None).expect("intact");
-        assert_eq!(replayed.replica.state_hash(), world.replica.read(ClusterState::state_hash));
+        assert_eq!(replayed.state.state_hash(), world.replica.read(ClusterState::state_hash));
     }
 }
 
@@ -49,7 +49,7 @@ fn a_replay_stops_at_the_requested_point() {
     let header = paused.expect("created");
     let until = Until::Record { tenant: header.tenant, sequence: header.sequence };
     let replayed = replay(&log, Some(until)).expect("intact");
-    assert!(replayed.replica.task(ACME, TaskId(1)).is_some());
+    assert!(replayed.state.task(ACME, TaskId(1)).is_some());
     assert_eq!(replayed.log_index, header.log_index);
 }
 

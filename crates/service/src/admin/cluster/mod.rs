@@ -2,7 +2,7 @@
 
 pub mod backup;
 pub mod configuration;
-pub mod group;
+pub(crate) mod group;
 pub mod input;
 pub mod key_rotation;
 pub mod master_keys;

@@ -29,7 +29,7 @@ const CLASHES_SHOWN_MAX: usize = 10;
 
 /// The state of the link to another shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LinkStatus {
+pub(crate) enum LinkStatus {
     /// It works.
     Linked,
     /// The two shards must not work together, for this reason.

@@ -23,7 +23,7 @@ pub use self::export::{TenantExport, is_reserved_tenant};
 pub use self::export_file::{ExportFileError, ExportHeader, ExportReader};
 pub use self::import::{IMPORT_BODY_BYTES_MAX, ImportStep, ImportView};
 pub use self::inventory::{Inventory, LoadView, TenantView};
-pub use self::linking::LinkStatus;
+pub(crate) use self::linking::LinkStatus;
 pub use self::moves::{MovePhase, MoveView};
 pub use self::restoring::PeerTenants;
 pub use self::routing::{HOPS_MAX, Stay};

@@ -23,11 +23,11 @@ const COMMAND_EVENT: &str = "CommandAnswered";
 
 /// The data of a compliance report.
 #[derive(Clone, Debug)]
-pub struct Compliance {
+pub(crate) struct Compliance {
     /// The API keys and their roles.
     pub keys: Vec<ApiKeyView>,
     /// Action counts, by actor and event type.
-    pub deeds: BTreeMap<(Arc<str>, &'static str), u64>,
+    pub(crate) deeds: BTreeMap<(Arc<str>, &'static str), u64>,
     /// The outcomes of scheduled occurrences; `None` if there are too many for one reconciliation.
     pub fires: Option<Totals>,
     /// The verification of the tenant's hash chain.
@@ -36,13 +36,13 @@ pub struct Compliance {
 
 /// The result of verifying each event's hash and its link to the previous event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ChainCheck {
+pub(crate) struct ChainCheck {
     /// The number of events checked.
     pub events: u64,
     /// The last valid event.
     pub last: ChainHead,
     /// The first invalid event.
-    pub broken_at: Option<u64>,
+    pub(crate) broken_at: Option<u64>,
 }
 
 impl ChainCheck {

@@ -3,7 +3,7 @@
 //! Does not contain: statistics and compliance checks, which are in the service, or the scheduling of
 //! reports.
 
-pub mod compliance;
+pub(crate) mod compliance;
 pub(crate) mod large_ranges;
 mod page;
 pub mod statistics;

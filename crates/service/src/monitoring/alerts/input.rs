@@ -58,7 +58,7 @@ request_body! {
 
 /// The limit of an alert rule. Its unit and its JSON type depend on the metric.
 #[derive(Clone, Copy, Debug)]
-pub struct AlertLimit {
+pub(crate) struct AlertLimit {
     /// The metric, which determines the unit.
     pub figure: AlertMetric,
     /// Thousandths for a rate, bytes for a disk, a count for a queue length, and otherwise milliseconds.
@@ -67,7 +67,7 @@ pub struct AlertLimit {
 
 impl AlertLimit {
     /// A value in its unit.
-    pub fn to_json(self) -> Value {
+    pub(crate) fn to_json(self) -> Value {
         let Self { figure: metric, value } = self;
         match metric {
             AlertMetric::FailureRate => (value as f64 / 1_000.0).into(),

@@ -30,7 +30,8 @@ pub use result_history::{ResultPoint, ResultSeries};
 pub use result_rule::ResultRule;
 pub use result_watch::ResultWatch;
 pub use rule::{AlertMetric, AlertRule, MetricRule};
-pub use thresholds::{BASELINE_DAYS, BASELINE_EXECUTIONS, Samples};
+pub use thresholds::Samples;
+pub(crate) use thresholds::{BASELINE_DAYS, BASELINE_EXECUTIONS};
 
 crate::context::feature::feature_service! {
     /// Alert rules.

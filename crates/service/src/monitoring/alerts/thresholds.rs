@@ -10,9 +10,9 @@ use escapement_history::projection::{ExecutionRow, MillisHistogram, Rollup};
 use super::rule::{AlertMetric, MetricRule};
 
 /// Number of previous days that form the baseline.
-pub const BASELINE_DAYS: u64 = 14;
+pub(crate) const BASELINE_DAYS: u64 = 14;
 /// Number of previous executions that form a task's baseline duration.
-pub const BASELINE_EXECUTIONS: usize = 50;
+pub(crate) const BASELINE_EXECUTIONS: usize = 50;
 /// Minimum number of days, or previous executions, needed for a baseline.
 const BASELINE_SAMPLES_MIN: usize = 3;
 /// Minimum excess over the baseline for a rate to be anomalous, in thousandths, however small the spread is.

@@ -8,7 +8,7 @@ mod tail;
 mod views;
 
 pub(crate) use self::keys::signed_task;
-pub use self::keys::{PING_SECRET_PURPOSE, PingTarget, TENANT_KEY_LENGTH, TaskPingKeys};
+pub use self::keys::{PING_SECRET_PURPOSE, TENANT_KEY_LENGTH};
 pub use self::overview::{MonitorOverview, MonitorQuery, OVERVIEW_MONITORS_MAX};
 pub use self::pings::{PING_BODY_BYTES_MAX, PingReport, ping_caller};
 pub use self::tail::OutputTail;

@@ -172,7 +172,7 @@ pub struct Problem {
     /// Whether the task has succeeded since, so that only the earlier work is left to do.
     pub is_recovered: bool,
     /// Whether another problem in the tenant's list has caused it.
-    pub is_effect: bool,
+    pub(crate) is_effect: bool,
 }
 
 impl Problem {

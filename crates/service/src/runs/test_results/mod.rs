@@ -35,7 +35,7 @@ pub use self::exemptions::{TargetName, WantedTestExemption};
 pub use self::flakiness::{FlakyCase, FlakyCases};
 pub use self::merging::{CaseSource, ExecutionTests, MergedCase};
 pub use self::remarks::{QuarantinedCase, RunRemarks};
-pub use self::service::{CaseHistory, EXECUTIONS_DEFAULT, EXECUTIONS_MAX, has_junit};
+pub use self::service::{CaseHistory, EXECUTIONS_DEFAULT, EXECUTIONS_MAX};
 pub use self::trend::{CaseGroup, CaseTrend, NEW_FAILURE_RUNS, TestRun, TestTrend, short_commit};
 
 crate::context::feature::feature_service! {

@@ -42,7 +42,7 @@ pub struct CaseHistory {
 
 /// Whether an action, or one of its steps, has `junit`.
 #[must_use]
-pub fn has_junit(action: &Action) -> bool {
+pub(crate) fn has_junit(action: &Action) -> bool {
     action.leaves().any(|leaf| leaf.junit().is_some() || matches!(leaf, Action::Http(call) if call.junit))
 }
 

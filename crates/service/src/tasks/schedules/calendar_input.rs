@@ -95,7 +95,7 @@ impl From<CalendarBody> for Calendar {
 
 /// An element of `windows`.
 #[derive(Debug)]
-pub enum AnyWindow {
+pub(crate) enum AnyWindow {
     /// A weekly or daily window.
     Recurring(Window),
     /// A window between two dates.
