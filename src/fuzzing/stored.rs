@@ -173,7 +173,7 @@ pub(super) fn snapshot(input: &[u8]) -> bool {
 
 fn snapshot_of(world: &World) -> Vec<u8> {
     let mut stream = Vec::new();
-    world.replica.freeze().write_to(&mut stream).expect("memory is writable");
+    world.state.freeze().write_to(&mut stream).expect("memory is writable");
     stream
 }
 

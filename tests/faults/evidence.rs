@@ -360,5 +360,5 @@ fn common_end(logs: &[Vec<Record>]) -> Timestamp {
 fn folded(data: &Path, until: Timestamp) -> ClusterState {
     let node = Archive::open(data).expect("it opens");
     let options = ReplayOptions { until: Some(ReplayUntil::Instant(until)), ..ReplayOptions::default() };
-    replay(&node, &options, &mut Vec::new(), &mut |_, _| ()).expect("it replays").replica
+    replay(&node, &options, &mut Vec::new(), &mut |_, _| ()).expect("it replays").state
 }

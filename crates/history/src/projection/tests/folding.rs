@@ -376,7 +376,7 @@ fn attempts_of_a_row_are_bounded() {
             world.join(1);
         }
     });
-    assert_eq!(row.attempts.len(), ATTEMPTS_KEPT);
+    assert_eq!(row.attempts.len(), crate::projection::execution::ATTEMPTS_KEPT);
     assert_eq!(row.attempts.last().map(|attempt| attempt.number), Some(row.attempt));
     assert_eq!(row.attempt, 131);
 }

@@ -34,12 +34,9 @@ fn a_replay_stops_at_the_requested_point() {
     let log = EventLog::open(storage.files()).expect("opens");
     for (index, at, hash) in hashes {
         let by_index = replay(&log, Some(Until::LogIndex(index))).expect("intact");
-        assert_eq!(by_index.replica.state_hash(), hash);
+        assert_eq!(by_index.state.state_hash(), hash);
         let instant = escapement_base::timestamp::Timestamp(at);
-        assert_eq!(
-            replay(&log, Some(Until::Time(instant.into()))).expect("intact").replica.state_hash(),
-            hash
-        );
+        assert_eq!(replay(&log, Some(Until::Time(instant.into()))).expect("intact").state.state_hash(), hash);
     }
     let paused = world
         .records()

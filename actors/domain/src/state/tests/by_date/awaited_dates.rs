@@ -39,7 +39,7 @@ impl World {
 fn waiting_for_prices(expression: &str, first_hour: i64) -> World {
     let mut world = World::with_worker(8);
     world.create(1, &daily("prices", expression, 0), Some(first_hour * HOUR));
-    let steps = vec![wait(Awaited::Task(PRICES, Span::hours(48))), work("send")];
+    let steps = vec![wait(Awaited::Task { task: PRICES, within: Span::hours(48) }), work("send")];
     world.create(4, &with_steps(daily("statements", "0 6 * * *", 0), steps), None);
     world.start_at(STATEMENTS, Timestamp(6 * HOUR));
     world.plan_dates();
@@ -49,7 +49,8 @@ fn waiting_for_prices(expression: &str, first_hour: i64) -> World {
 /// `prices` waits for its own previous date.
 fn in_order(expression: &str) -> World {
     let mut world = World::with_worker(8);
-    let steps = vec![wait(Awaited::Previous(None, Span::hours(100), Since)), work("load")];
+    let steps =
+        vec![wait(Awaited::Previous { task: None, within: Span::hours(100), since: Since }), work("load")];
     let prices = Definition { overlap: Overlap::Allow, ..daily("prices", expression, 0) };
     world.create(1, &with_steps(prices, steps), None);
     world

@@ -115,7 +115,7 @@ fn a_wait_takes_the_first_matching_event_since_its_run_began() {
         filter: [].into(),
         expression: expression("event.payload.date == run.business_date"),
     };
-    let mut world = started(vec![work("first"), wait(Awaited::Event(event, Span::hours(1)))]);
+    let mut world = started(vec![work("first"), wait(Awaited::Event { event, within: Span::hours(1) })]);
     for payload in
         ["{}", r#"{"date":"1970-01-02"}"#, r#"{"date":"1970-01-01","n":1}"#, r#"{"date":"1970-01-01","n":2}"#]
     {
@@ -175,7 +175,7 @@ fn a_wait_for_a_task_that_needs_the_runs_pool_is_a_deadlock() {
         .client(Request::PutGate { gate: ConcurrencyLimit::Pool("db".into()), capacity: 1 })
         .expect("a pool");
     world.create(1, &pooled(daily("prices", "0 22 * * *", 0)), None);
-    let steps = vec![wait(Awaited::Task(PRICES, Span::hours(4)))];
+    let steps = vec![wait(Awaited::Task { task: PRICES, within: Span::hours(4) })];
     world.create(4, &pooled(with_steps(daily("statements", "0 6 * * *", 7 * 3_600), steps)), None);
 
     world.start_for(STATEMENTS, 0);
