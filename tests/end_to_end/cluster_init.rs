@@ -195,7 +195,7 @@ fn mistakes_during_the_setup_are_named() {
     );
     until("the node responds", || run(home, "escapement cluster status").code == 0);
     says("cluster status", 0, "waiting for node 2");
-    says("agent token", 1, "Not prepared: the cluster has not formed");
+    says("agent token", 1, "No leader: the cluster has not formed");
     says("--ca-file b/tls/ca.pem status", 1, "b/tls/ca.pem is not");
 
     fs::write(&file, text.replace("write = [", "write = ['/no/such', ")).expect("written");

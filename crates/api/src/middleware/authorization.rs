@@ -88,6 +88,12 @@ async fn serve_here(
             }
             Err(problem) => request.error_response(refusal(shared, access, problem)),
         };
+        let response = if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            // Boxed, so that no other request pays for the size of this future.
+            Box::pin(explain_unformed(response, shared)).await
+        } else {
+            response
+        };
         Ok::<_, Error>(shared.forwarder.complete(&shared.service, response).await)
     };
     match credential {
@@ -95,6 +101,18 @@ async fn serve_here(
             credential.supervise(request, serve, |error| refusal(shared, access, error.into())).await
         }
         None => serve(request).await,
+    }
+}
+
+/// Replaces "no leader" with its cause while the cluster has not formed, because waiting may then not help.
+async fn explain_unformed(response: ServiceResponse, shared: &Shared) -> ServiceResponse {
+    let problem = response.response().error().and_then(Error::as_error::<Problem>);
+    if !problem.is_some_and(Problem::is_no_leader) {
+        return response;
+    }
+    match shared.service.why_unformed().await {
+        Some(cause) => response.error_response(Problem::no_leader(cause)),
+        None => response,
     }
 }
 

@@ -203,6 +203,15 @@ impl Problem {
         Self::transient("not_ready", "Not ready", reason)
     }
 
+    /// No leader has accepted the request, so nothing was done.
+    pub(crate) fn no_leader(detail: impl Into<String>) -> Self {
+        Self::transient("no_leader", "No leader", detail)
+    }
+
+    pub(crate) fn is_no_leader(&self) -> bool {
+        self.code == "no_leader"
+    }
+
     /// The credential is missing or wrong.
     pub fn unauthenticated(detail: String) -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "unauthenticated", "Unauthenticated", detail)
@@ -403,11 +412,9 @@ impl From<ServiceError> for Problem {
                 ..Self::new(StatusCode::CONFLICT, "start_skipped", "Start skipped", error.to_string())
             },
             ServiceError::Approval(error) => error.into(),
-            ServiceError::NoLeader => Self::transient(
-                "no_leader",
-                "No leader",
-                "there is no leader to accept the request; nothing was done, try again",
-            ),
+            ServiceError::NoLeader => {
+                Self::no_leader("there is no leader to accept the request; nothing was done, try again")
+            }
             ServiceError::Busy => {
                 Self::transient("busy", "Busy", "too many requests are waiting; nothing was done, try again")
             }
@@ -469,7 +476,7 @@ impl From<ClusterError> for Problem {
     fn from(error: ClusterError) -> Self {
         let detail = error.to_string();
         match error {
-            ClusterError::NoLeader => Self::transient("no_leader", "No leader", detail),
+            ClusterError::NoLeader => Self::no_leader(detail),
             ClusterError::UnknownNode(_) => Self::not_found(detail),
             ClusterError::Refused { .. } => Self::new(StatusCode::CONFLICT, "refused", "Refused", detail),
             ClusterError::Unreachable { .. } => {

@@ -31,6 +31,16 @@ impl Service {
         tokio::time::timeout(CONSISTENCY_TIMEOUT, adopted).await.map_err(|_| OUTDATED)
     }
 
+    /// Why this node belongs to no cluster yet; `None` if it belongs to one.
+    #[boxed]
+    pub async fn why_unformed(&self) -> Option<String> {
+        if self.deps.replica.applied() > 0 {
+            return None;
+        }
+        let status = self.deps.cluster.status().await;
+        if status.nodes.is_empty() { status.own_warnings.into_iter().next() } else { None }
+    }
+
     /// Whether this node has a state, and it is too old to be served. A node without one has no leader, and says that.
     #[must_use]
     pub fn has_outdated_state(&self) -> bool {

@@ -60,11 +60,8 @@ impl Service {
         if replica.supports(capability) {
             return Ok(());
         }
-        if replica.applied() == 0 {
-            let status = self.deps.cluster.status().await;
-            if let ([], [cause, ..]) = (&status.nodes[..], &status.own_warnings[..]) {
-                return Err(ServiceError::Unprepared { reason: cause.clone() });
-            }
+        if replica.is_outdated() {
+            return Err(ServiceError::NoLeader);
         }
         let reason =
             format!("not every node supports {what} yet: upgrade the others first, and see storage.format");
