@@ -129,15 +129,17 @@ fn a_leader_with_newer_zone_data_replans_every_task_even_after_an_older_leader()
         let cluster = TestCluster::new(2, &[]);
         let version = || cluster.shared.replica.read(|state| state.zone_data().to_string());
         until(|| !version().is_empty()).await;
-        let definition = overlapping(3_600);
         // As if older zone data had given another time.
-        let misplanned = |id| NewTask {
-            task: TaskId(id),
-            rules: Box::new(SchedulingRules::of(&definition)),
-            definition: Sealed::definition(&definition),
-            created_at: BEGIN,
-            next: Some(at(5_400)),
-            paused: false,
+        let misplanned = |id| {
+            let definition = crate::cluster::draft(id, overlapping(3_600)).definition;
+            NewTask {
+                task: TaskId(id),
+                rules: Box::new(SchedulingRules::of(&definition)),
+                definition: Sealed::definition(&definition),
+                created_at: BEGIN,
+                next: Some(at(5_400)),
+                paused: false,
+            }
         };
         let create = |id: u128| {
             let request = Request::CreateTasks(vec![misplanned(id)]);

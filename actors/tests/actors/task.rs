@@ -10,6 +10,7 @@ use escapement_base::identifier::{CommandId, NodeId, TaskId};
 use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::command::{Client, Idempotency, OccurrenceOverride, Request};
 use escapement_domain::messages::response::{Accepted, CommandResponse, Rejection};
+use escapement_domain::starts::{FireKind, StartRequest};
 use escapement_domain::tasks::definition::{Definition, Overlap};
 use escapement_schedule::trigger::{Dst, IfPast, Syntax, Trigger};
 
@@ -136,7 +137,7 @@ fn a_due_moved_occurrence_is_settled_before_its_task_is_changed_or_deleted() {
                 )
                 .await,
         );
-        let missed = |request: &Request| matches!(request, Request::MissMoved(moved) if moved.len() == 1);
+        let missed = |request: &Request| matches!(request.start_request(), Some(StartRequest::Fire { items, kind: FireKind::Missed, .. }) if items.len() == 1);
         assert_eq!(cluster.shared.proposals(NodeId(1), missed), 1, "it was missed before the deletion");
     });
 }
