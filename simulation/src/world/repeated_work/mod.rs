@@ -183,10 +183,17 @@ impl Operator {
         let excluded = [self.tasks.reminder, self.tasks.print];
         let wanted = failures.filter(|(task, id)| !id.is_step() && !excluded.contains(task));
         let timed = wanted.filter_map(|(task, id)| Some((task, id, scheduled_at(ledger.records(), id)?)));
-        let listed = timed.filter(|(.., at)| !is_listed || *at >= self.began);
+        // A backfill can run an instant from before its task was created, which is no occurrence.
+        let listed =
+            timed.filter(|(task, _, at)| !is_listed || is_created_before(ledger.records(), *task, *at));
         let recent = Vec::from_iter(listed.take(RECENT_FAILURES));
         recent.get(rng.index(recent.len().max(1))).copied()
     }
+}
+
+fn is_created_before(records: &[Record], id: TaskId, at: Timestamp) -> bool {
+    let mut earlier = records.iter().take_while(|record| record.header.at < at);
+    earlier.any(|record| matches!(record.event, Event::TaskCreated { task, .. } if task == id))
 }
 
 fn scheduled_at(records: &[Record], id: ExecutionId) -> Option<Timestamp> {
