@@ -41,12 +41,13 @@ def run(nodes: Any, *arguments: str) -> str:
 
 
 def newest_format(page: Json) -> int:
-    return max(int(event["data"]["version"]) for event in page["items"] if event["type"] == "FormatAdopted")
+    adoptions = [event for event in page["items"] if event["type"] == "FormatAdopted"]
+    return max((int(event["data"]["version"]) for event in adoptions), default=0)
 
 
 def await_format(api: Api, version: int) -> None:
-    adoptions = "/api/audit/events?tenant=%24cluster&type=FormatAdopted"
-    wait_for(api, adoptions, lambda page: page["items"] and newest_format(page) == version)
+    events = "/api/audit/events?tenant=%24cluster&limit=1000"
+    wait_for(api, events, lambda page: newest_format(page) == version)
 
 
 def check_serves_and_fires(api: Api, was: Json) -> None:
@@ -61,7 +62,8 @@ def check_serves_and_fires(api: Api, was: Json) -> None:
     require(not lost, "\n".join(lost[:20]))
 
     beat = create_task(api, "beat", trigger={"type": "interval", "every": "1s"}, action=NOOP)
-    wait_for(api, f"{beat}/executions?status=succeeded", lambda page: page["items"])
+    successes = f"/api/executions/?task_id={beat.rpartition('/')[2]}&status=succeeded"
+    wait_for(api, successes, lambda page: page["items"])
 
 
 def with_dead_member(nodes: Any, was: Json, dead: int) -> None:
@@ -90,6 +92,8 @@ def after_restore(nodes: Any, was: Json, data: str) -> None:
     if (nodes.place / recordings.FAKE_KEYS).exists():
         recordings.write_fake_keys(nodes.place / "keys")
         keys = ["--master-key-file", "keys/master.key"]
+    elif (nodes.place / data / "master.key").exists():
+        keys = ["--master-key-file", f"{data}/master.key"]
     # No node has opened the directory, so the backup has the format of its release.
     run(nodes, "backup", "create", "backup", "--data", data, *keys)
     run(nodes, "backup", "restore", "backup", "--data", "restored", *keys)
