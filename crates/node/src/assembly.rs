@@ -333,7 +333,7 @@ impl Node {
                 tracing::error!(reason, "cannot hand back running attempts; other workers will take them over when the lease expires");
             }
         }
-        if self.leadership().leading
+        if self.group.leadership().borrow().leading
             && self.group.status().members.len() > 1
             && let Err(error) = self.group.transfer_leadership(None).await
         {

@@ -4,8 +4,8 @@
 //! readable version and adopts the minimum through the log. Until then, nothing that needs a newer version is
 //! proposed.
 //!
-//! No node serves in a format before that of the last release. A leader therefore adopts that one without the members
-//! that do not respond, so that a dead member cannot stop a cluster that was upgraded as a whole.
+//! No node serves in a format before that of the last release. A leader therefore adopts that one as soon as a majority
+//! reads it, so that a dead member cannot stop a cluster that was upgraded as a whole.
 //!
 //! Does not contain: which data needs which version; the domain's codec determines that.
 
@@ -19,6 +19,7 @@ use escapement_actors::ports::Leadership;
 use escapement_actors::worker::clocks::ClockWatch;
 use escapement_base::codec::{self, LAST_RELEASED, Since};
 use escapement_base::identifier::NodeId;
+use escapement_domain::encoding::capability::is_served;
 use escapement_domain::messages::command::{Command, Origin, Request};
 use escapement_domain::state::ClusterState;
 use escapement_raft::{Group, Transport};
@@ -37,29 +38,49 @@ const QUERY_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// know which clocks to trust.
 const PROPOSAL_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// What the members have responded about their versions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Survey {
-    /// All have responded, and read this version.
-    Complete { common: u8 },
-    /// Some have not responded. The others read the format of the last release.
-    Incomplete,
-    /// This member runs a program from before the last release.
-    Outdated { member: NodeId },
+/// What a member has responded about its versions.
+#[derive(Clone, Copy, Debug)]
+struct Support {
+    member: NodeId,
+    is_voter: bool,
+    /// The newest version that it reads; `None` without a response.
+    newest: Option<u8>,
 }
 
-impl Survey {
-    /// Combines the leader's own version with that of each other member, which is `None` without a response.
-    fn of(own: u8, others: impl IntoIterator<Item = (NodeId, Option<u8>)>) -> Self {
-        let mut common = Some(own);
-        for (member, newest) in others {
-            if newest.is_some_and(|newest| newest < LAST_RELEASED) {
-                return Self::Outdated { member };
-            }
-            common = common.zip(newest).map(|(common, newest)| common.min(newest));
-        }
-        common.map_or(Self::Incomplete, |common| Self::Complete { common })
+/// The next step of a leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Negotiation {
+    /// Propose this version.
+    Adopt(u8),
+    /// Let one of these voters lead. They still serve in the cluster's old format, and this node does not.
+    Yield(Vec<NodeId>),
+    /// Too few members have responded.
+    Retry,
+    /// A member reads nothing newer than the adopted version.
+    Settled,
+}
+
+/// Decides from the support of all members, including the leader.
+fn negotiate(adopted: u8, members: &[Support]) -> Negotiation {
+    // `None` is less than every version.
+    let common = members.iter().map(|it| it.newest).min().flatten();
+    match common {
+        Some(common) if common > adopted && is_served(common) => return Negotiation::Adopt(common),
+        Some(_) if is_served(adopted) => return Negotiation::Settled,
+        None if is_served(adopted) => return Negotiation::Retry,
+        _ => {}
     }
+
+    let voters = || members.iter().filter(|it| it.is_voter);
+    let outdated = voters().filter(|it| it.newest.is_some_and(|newest| !is_served(newest)));
+    let outdated = Vec::from_iter(outdated.map(|it| it.member));
+    if !outdated.is_empty() {
+        return Negotiation::Yield(outdated);
+    }
+
+    // Raft alone would also count the vote of an older program that was merely slow to respond, and that then stops.
+    let upgraded = voters().filter(|it| it.newest.is_some()).count();
+    if upgraded > voters().count() / 2 { Negotiation::Adopt(LAST_RELEASED) } else { Negotiation::Retry }
 }
 
 /// Adopts new format versions.
@@ -89,13 +110,11 @@ impl FormatNegotiator {
                 }
                 continue;
             }
-            let pause = match self.survey().await {
-                Survey::Complete { common } if common > adopted => self.adopt(common).await,
-                Survey::Complete { .. } => QUERY_INTERVAL,
-                Survey::Incomplete if adopted < LAST_RELEASED => self.adopt(LAST_RELEASED).await,
-                Survey::Incomplete => QUERY_RETRY_DELAY,
-                Survey::Outdated { member } if adopted < LAST_RELEASED => self.yield_to(member).await,
-                Survey::Outdated { .. } => QUERY_INTERVAL,
+            let pause = match negotiate(adopted, &self.survey().await) {
+                Negotiation::Adopt(version) => self.adopt(version).await,
+                Negotiation::Yield(voters) => self.yield_to(&voters).await,
+                Negotiation::Retry => QUERY_RETRY_DELAY,
+                Negotiation::Settled => QUERY_INTERVAL,
             };
             if matches!(timeout(pause, self.leadership.changed()).await, Ok(Err(_))) {
                 return;
@@ -107,23 +126,28 @@ impl FormatNegotiator {
     pub(crate) async fn adopted(self) {
         let mut applied = self.replica.watch_applied();
         if self.replica.read(ClusterState::format) < self.newest
-            && let Survey::Complete { common } = self.survey().await
+            && let Some(common) =
+                self.survey().await.iter().try_fold(self.newest, |common, it| Some(common.min(it.newest?)))
         {
             while self.replica.read(ClusterState::format) < common && applied.changed().await.is_ok() {}
         }
     }
 
-    async fn survey(&self) -> Survey {
+    async fn survey(&self) -> Vec<Support> {
         let members = self.group.status().members;
-        let others = Vec::from_iter(members.into_keys().map(NodeId).filter(|member| *member != self.node));
-        let queries = others.iter().map(|member| {
-            PeerRequest::Format { since: Since }.send(&*self.transport, *member, QUERY_TIMEOUT)
-        });
-        let versions = join_few(queries).await.into_iter().map(|reply| match reply {
+        join_few(members.iter().map(|(id, member)| self.support_of(NodeId(*id), member.voter))).await
+    }
+
+    async fn support_of(&self, member: NodeId, is_voter: bool) -> Support {
+        if member == self.node {
+            return Support { member, is_voter, newest: Some(self.newest) };
+        }
+        let request = PeerRequest::Format { since: Since };
+        let newest = match request.send(&*self.transport, member, QUERY_TIMEOUT).await {
             Some(Reply::Format { newest, .. }) => Some(newest),
             _ => None,
-        });
-        Survey::of(self.newest, others.iter().copied().zip(versions))
+        };
+        Support { member, is_voter, newest }
     }
 
     /// Proposes a version, and returns the time until the next survey.
@@ -145,14 +169,17 @@ impl FormatNegotiator {
         QUERY_RETRY_DELAY
     }
 
-    /// Lets a member lead that still serves in the cluster's old format, and returns the time until the next survey.
-    async fn yield_to(&self, member: NodeId) -> Duration {
-        tracing::error!(
-            "this node cannot serve, because node {member} supports only formats below {LAST_RELEASED}: stop all nodes and start \
-             them with this program, or upgrade to the last release first (docs/operations/upgrading.md)"
-        );
-        if let Err(error) = self.group.transfer_leadership(Some(member.0)).await {
-            tracing::warn!(%error, "cannot transfer leadership to node {member}");
+    /// Transfers leadership to the first of these voters that accepts it, and returns the time until the next survey.
+    async fn yield_to(&self, voters: &[NodeId]) -> Duration {
+        for voter in voters {
+            tracing::error!(
+                "this node cannot serve, because node {voter} supports only formats below {LAST_RELEASED}: remove its storage.format, \
+                 or stop all nodes and start them with this program (docs/operations/upgrading.md)"
+            );
+            match self.group.transfer_leadership(Some(voter.0)).await {
+                Ok(()) => break,
+                Err(error) => tracing::warn!(%error, "cannot transfer leadership to node {voter}"),
+            }
         }
         QUERY_INTERVAL
     }
@@ -162,20 +189,38 @@ impl FormatNegotiator {
 mod tests {
     use super::*;
 
-    fn survey(versions: [Option<u8>; 2]) -> Survey {
-        Survey::of(LAST_RELEASED + 1, [NodeId(2), NodeId(3)].into_iter().zip(versions))
+    const OLD: u8 = LAST_RELEASED - 1;
+    const NEW: u8 = LAST_RELEASED + 1;
+
+    /// Node 1 leads and reads `NEW`. The others are numbered from 2, and the learners come last.
+    fn next_step(adopted: u8, voters: &[Option<u8>], learners: &[Option<u8>]) -> Negotiation {
+        let versions = [&[Some(NEW)], voters, learners].concat();
+        let members = (1..).zip(versions).map(|(id, newest)| Support {
+            member: NodeId(id),
+            is_voter: id <= 1 + voters.len() as u64,
+            newest,
+        });
+        negotiate(adopted, &Vec::from_iter(members))
     }
 
     #[test]
-    fn the_common_version_needs_a_response_from_every_member() {
-        let newer = Some(LAST_RELEASED + 2);
-        assert_eq!(survey([newer, newer]), Survey::Complete { common: LAST_RELEASED + 1 });
-        assert_eq!(survey([Some(LAST_RELEASED), newer]), Survey::Complete { common: LAST_RELEASED });
-        assert_eq!(survey([None, newer]), Survey::Incomplete);
+    fn the_newest_format_needs_every_member() {
+        assert_eq!(next_step(LAST_RELEASED, &[Some(NEW), Some(NEW + 1)], &[]), Negotiation::Adopt(NEW));
+        assert_eq!(next_step(LAST_RELEASED, &[Some(NEW), None], &[]), Negotiation::Retry);
+        assert_eq!(next_step(LAST_RELEASED, &[], &[Some(LAST_RELEASED)]), Negotiation::Settled);
     }
 
     #[test]
-    fn a_member_from_before_the_last_release_is_found_beside_a_silent_one() {
-        assert_eq!(survey([None, Some(LAST_RELEASED - 1)]), Survey::Outdated { member: NodeId(3) });
+    fn the_format_of_the_last_release_needs_the_responses_of_a_majority() {
+        assert_eq!(next_step(OLD, &[Some(NEW), None], &[]), Negotiation::Adopt(LAST_RELEASED));
+        assert_eq!(next_step(OLD, &[None, None], &[Some(NEW)]), Negotiation::Retry);
+        assert_eq!(next_step(OLD, &[None], &[]), Negotiation::Retry);
+    }
+
+    #[test]
+    fn a_leader_yields_to_older_voters_but_not_to_a_learner() {
+        assert_eq!(next_step(OLD, &[None, Some(OLD)], &[Some(OLD)]), Negotiation::Yield(vec![NodeId(3)]));
+        assert_eq!(next_step(OLD - 1, &[Some(NEW), Some(OLD)], &[]), Negotiation::Yield(vec![NodeId(3)]));
+        assert_eq!(next_step(OLD, &[], &[Some(OLD)]), Negotiation::Adopt(LAST_RELEASED));
     }
 }

@@ -18,7 +18,7 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Why a node with an outdated state serves nothing, and the remedy.
 pub(crate) const OUTDATED: &str = "the cluster still has a format from before the last release, in which this node does not serve: \
-                                   start a majority of the nodes with this program, and stop those with an older one";
+                                   remove an old storage.format from the other nodes, or stop all nodes and start them with this program";
 
 impl Service {
     /// Waits while the state has a format in which no node serves. A new or upgraded cluster leaves it within moments.
