@@ -213,3 +213,22 @@ impl PendingTimers {
         self.by_time.remove(|it| it.turn() < turn, |it| it.turn() == turn)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use escapement_base::codec;
+
+    use super::*;
+
+    /// `tests/pins` cannot make up a timer, because serde sees only its bytes.
+    #[test]
+    fn the_bytes_of_a_timer_are_pinned() {
+        let id = TimerId { at: Timestamp(1), sequence: 2 };
+        let timer = Timer::new(id, Timestamp(3), "key", "me", Some("{}")).expect("short fields");
+
+        let numbers = [1_u64, 2, 3].map(u64::to_le_bytes).concat();
+        let stored = [&[codec::OLDEST, 34][..], &numbers, &[3, 2, 0], b"keyme{}"].concat();
+        assert_eq!(codec::encode(&timer), stored);
+        assert_eq!(codec::decode::<Timer, 64>("timer", &stored), Ok(timer));
+    }
+}
