@@ -8,7 +8,7 @@ use escapement_domain::tasks::state::Phase;
 use escapement_service::monitoring::notifications::Subject;
 
 use super::describe;
-use super::model::{Model, key_of};
+use super::model::{Model, key_of, notified_records};
 use crate::evidence::Evidence;
 use crate::notifications::Destination;
 
@@ -43,7 +43,7 @@ fn stranded_joins(evidence: &Evidence) -> BTreeMap<TaskId, StrandedJoin> {
     };
 
     let mut joins = BTreeMap::new();
-    for record in &evidence.records {
+    for record in notified_records(evidence) {
         let Event::TaskCreated { task, rules, .. } = &record.event else { continue };
         let Some(after) = rules.chained().filter(|after| after.tasks.len() > 1) else { continue };
         let predecessors = evidence.last.tasks().iter().filter(|it| after.tasks.contains(&it.id));

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::Event;
+use escapement_domain::messages::record::Record;
 use escapement_schedule::calendar::{Calendar, Window};
 use escapement_service::monitoring::notifications::Subject;
 
@@ -83,14 +84,18 @@ pub(super) struct Model<'a> {
     quiet: Vec<u64>,
 }
 
+/// The records of the tenant that has the notifications. With shards, other tenants have problems too.
+pub(super) fn notified_records(evidence: &Evidence) -> impl Iterator<Item = &Record> {
+    let tenant = evidence.last.notifications().all().next().map(|(tenant, ..)| tenant);
+    evidence.records.iter().filter(move |it| tenant.is_none_or(|own| it.header.tenant == own))
+}
+
 impl<'a> Model<'a> {
     pub(super) fn of(evidence: &'a Evidence, received: &'a NotificationEvidence) -> Self {
         let mut model =
             Self { evidence, received, problems: BTreeMap::new(), calendars: Vec::new(), quiet: Vec::new() };
         let mut deleted = Vec::new();
-        // With shards, other tenants fail too.
-        let tenant = evidence.last.notifications().all().next().map(|(tenant, ..)| tenant);
-        for record in evidence.records.iter().filter(|it| tenant.is_none_or(|own| it.header.tenant == own)) {
+        for record in notified_records(evidence) {
             let at = evidence.committed_at(record);
             match &record.event {
                 Event::TaskFailed { task, .. }
