@@ -3,16 +3,18 @@
 //!
 //! It covers predictable tasks: they recur, never fail, and were never changed, paused, deleted or cancelled.
 //! Attempts must not outnumber due occurrences, except for those whose worker was lost before it reported.
-//! Every occurrence with a healthy majority needs its own attempt soon. For a task that always catches up,
+//! Every occurrence with a healthy majority needs its own attempt soon, unless its misfire policy forbids that. For a task that always catches up,
 //! every occurrence needs one eventually.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_base::timestamp::Timestamp;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::{Event, PlacementEvent, SkipReason};
 use escapement_domain::placement::ConcurrencyLimit;
+use escapement_domain::tasks::definition::{Misfire, MisfirePolicy};
 
 use super::task_history::{TaskHistories, TaskHistory};
 use crate::definitions::{catches_up, is_plain};
@@ -71,10 +73,12 @@ fn match_attempts(evidence: &Evidence, histories: &TaskHistories) -> (Vec<String
         }
         let due: Vec<i64> =
             instants.into_iter().filter(|at| *at + SKEW_MS < evidence.quiesced.cast_signed()).collect();
+        let misfires = misfires(evidence, *task, history);
         let is_quick = |at: &i64| {
             let before = waiting.range(..=*at).next_back();
             let most = before.into_iter().chain(waiting.range(*at..*at + WINDOW_MS)).map(|(_, ahead)| *ahead);
             !limited.contains(tenant)
+                && !misfires.iter().any(|missed| missed.contains(at))
                 && most.max().unwrap_or(0) <= FEW_WAITING
                 && evidence.had_quorum(*at, *at + WINDOW_MS)
         };
@@ -91,6 +95,24 @@ fn match_attempts(evidence: &Evidence, histories: &TaskHistories) -> (Vec<String
         }
     }
     (found, checked_counts)
+}
+
+/// The periods whose occurrences a fault has delayed beyond the grace of `misfire: skip`, in simulated ms. Such an
+/// occurrence must not run, and the invariant *late* bounds its delay.
+fn misfires(evidence: &Evidence, task: TaskId, history: &TaskHistory) -> Vec<RangeInclusive<i64>> {
+    let Misfire { policy, grace, .. } = history.segments[0].definition.misfire;
+    let mut periods = Vec::new();
+    for record in evidence.records.iter().filter(|record| record.event.task() == Some(task)) {
+        let Event::TaskMissed { first, last, .. } = record.event else { continue };
+        let period = evidence.world_time(first)..=evidence.world_time(last);
+
+        let is_beyond_grace = record.header.at.since(last) > grace;
+        let is_disturbed = evidence.disturbed(*period.end(), evidence.committed_at(record).cast_signed());
+        if policy == MisfirePolicy::Skip && is_beyond_grace && is_disturbed {
+            periods.push(period);
+        }
+    }
+    periods
 }
 
 /// Attempts that were revoked before their outcome was reported. Each explains one extra attempt.
