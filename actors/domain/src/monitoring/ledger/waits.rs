@@ -209,10 +209,7 @@ impl Fold<'_> {
 
     /// Why an occurrence that has given way to an earlier run is missing.
     pub(super) fn cause_of_overlap(&mut self, task: TaskId) -> Cause {
-        match Cause::Overlap.under(self.task(task).misfire) {
-            Cause::Overlap if self.is_stuck(task) => Cause::NoHost,
-            cause => cause,
-        }
+        if self.is_stuck(task) { Cause::NoHost } else { Cause::Overlap.under(self.task(task).misfire) }
     }
 
     /// Whether some work of a task has waited beyond the grace period, and none runs or has started meanwhile.

@@ -2,7 +2,7 @@
 
 use super::super::agents::{each, named, on, succeeded};
 use super::*;
-use crate::monitoring::ledger::Place;
+use crate::monitoring::ledger::{Cause, EntryOutcome, Place};
 use crate::starts::NewJob;
 use crate::workflows::{Step, StepWork};
 
@@ -94,4 +94,18 @@ fn a_step_without_a_host_is_left_out_until_a_later_run_starts_it() {
     world.connect("b", true);
     world.reach_day(2, &[task]);
     assert_eq!(world.left_out(task), []);
+}
+
+#[test]
+fn a_skip_behind_a_run_without_a_host_has_that_cause_under_every_misfire_policy() {
+    for policy in [MisfirePolicy::RunLatest, MisfirePolicy::RunAll] {
+        let mut world = World::new();
+        let task = world.create(1, &Definition { misfire: Misfire::of(policy), ..daily() }, Some(DAY));
+        world.reach_day(1, &[task]);
+        world.reach_day(2, &[task]);
+
+        let entries = world.ledger_of(task).0.entries;
+        let skipped = entries.iter().find(|entry| entry.at == Timestamp(2 * DAY)).expect("listed");
+        assert_eq!(skipped.outcome, EntryOutcome::NotRun(Cause::NoHost));
+    }
 }
