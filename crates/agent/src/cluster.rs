@@ -13,7 +13,7 @@ use escapement_client::connection::is_loopback;
 use escapement_client::failure::{Failure, with_causes};
 use escapement_client::members::{KnownMembers, MEMBERS_HEADER};
 use escapement_client::problem::{self, Subcode};
-use escapement_client::release::ReleaseCheck;
+use escapement_client::release::{OlderNode, ReleaseCheck, check_version};
 use escapement_domain::hosts::protocol::{MESSAGE_BYTES_MAX, SyncRequest, SyncResponse};
 use escapement_node::clock::{SystemClock, SystemEntropy};
 use escapement_security::agent_credentials::AgentKey;
@@ -229,14 +229,20 @@ impl Nodes {
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(["api", "agent"]).extend(path);
         }
-        let sent = build(&client, url).header(MEMBERS_HEADER, "?").send().await;
+        // An older node counts as unavailable, so running attempts continue.
+        let unavailable =
+            |older: OlderNode| RequestError::Unavailable(format!("{address}: {older}; {}", older.remedy()));
 
-        // A join is not authenticated. An older node counts as unavailable, so running attempts continue.
+        // A join uses up its token, and its response does not show the release.
+        let is_join = path == ["join"];
+        if is_join {
+            check_version(&client, &address).await.map_err(unavailable)?;
+        }
+        let sent = build(&client, url).header(MEMBERS_HEADER, "?").send().await;
         if let Ok(response) = &sent
-            && !(path == ["join"] && response.status().is_success())
-            && let Err(older) = self.releases.check(&client, &address, response).await
+            && !is_join
         {
-            return Err(RequestError::Unavailable(format!("{address}: {older}; {}", older.remedy())));
+            self.releases.check(&client, &address, response).await.map_err(unavailable)?;
         }
 
         let error = match sent {

@@ -104,7 +104,10 @@ impl Failure {
             Self::NoResponse { .. } | Self::Abandoned { .. } => true,
             Self::Refused(problem) => {
                 problem.status >= 500
-                    && !matches!(&*problem.code, "no_leader" | "busy" | "no_room" | "not_member")
+                    && !matches!(
+                        &*problem.code,
+                        "no_leader" | "not_ready" | "busy" | "no_room" | "not_member"
+                    )
             }
             _ => false,
         }

@@ -61,17 +61,27 @@ impl ReleaseCheck {
             return Ok(());
         }
 
-        if !response.headers().contains_key(MEMBERS_HEADER)
-            && let Some(version) = Box::pin(version_of(http, address)).await
-            && release_of(&version).is_some_and(|release| release < OLDEST_RELEASE)
-        {
-            return Err(OlderNode { version: visible(&version) });
+        if !response.headers().contains_key(MEMBERS_HEADER) {
+            Box::pin(check_version(http, address)).await?;
         }
 
         if let Ok(mut passed) = self.passed.lock() {
             passed.push(address.clone());
         }
         Ok(())
+    }
+}
+
+/// Asks the node at `address` for its version.
+///
+/// # Errors
+/// The node is too old. A node whose version cannot be read passes.
+pub async fn check_version(http: &reqwest::Client, address: &Url) -> Result<(), OlderNode> {
+    match version_of(http, address).await {
+        Some(version) if release_of(&version).is_some_and(|release| release < OLDEST_RELEASE) => {
+            Err(OlderNode { version: visible(&version) })
+        }
+        _ => Ok(()),
     }
 }
 

@@ -4,22 +4,30 @@ use std::error::Error as _;
 
 use super::{Client, Request};
 use crate::failure::{CONNECTION_REFUSED, Failure};
+use crate::screen::note;
 
 pub(super) const CA_ADVICE: &str = "pass the certificate of the cluster's CA with --ca-file or ESCAPEMENT_CA_FILE, or add --context NAME if a context has it";
 
 impl Client {
-    /// Fails if the response is from a node that is too old. A change that has taken effect is never reported as a failure.
+    /// Fails if the response is from a node that is too old. A change that has taken effect gets a warning instead.
     pub(super) async fn check_release(
         &self,
         request: &Request,
         response: &reqwest::Response,
     ) -> Result<(), Failure> {
         let is_authenticated = request.path.first().is_some_and(|part| part == "api");
-        if !is_authenticated || request.is_change() && response.status().is_success() {
+        if !is_authenticated {
             return Ok(());
         }
-        let checked = self.releases.check(&self.http, &self.address, response).await;
-        checked.map_err(|older| Failure::stopped(&older).advise(older.remedy()))
+
+        let Err(older) = self.releases.check(&self.http, &self.address, response).await else {
+            return Ok(());
+        };
+        if request.is_change() && response.status().is_success() {
+            note(&format!("warning: the request was accepted, although {older}; {}", older.remedy()));
+            return Ok(());
+        }
+        Err(Failure::stopped(&older).advise(older.remedy()))
     }
 
     pub(super) fn failure(&self, request: &Request, error: &reqwest::Error) -> Failure {
