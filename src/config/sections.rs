@@ -429,13 +429,18 @@ fn storage(
     let cache_bytes = reader.number("cache_bytes", 2 << 20, 1 << 20..=1 << 40);
     let is_given = section.get("reserve_bytes").is_some();
     let reserve_bytes = is_given.then(|| reader.number("reserve_bytes", 0, 0..=1 << 50));
-    let format = reader.number("format", VERSION.into(), LAST_RELEASED.into()..=VERSION.into());
+    let formats = format!(
+        "a format from {LAST_RELEASED} to {VERSION}; a pin reaches back one release, so remove an older one (docs/operations/upgrading.md)"
+    );
+    let format = reader.optional("format", VERSION, &formats, |entry| {
+        entry.number::<u8>().filter(|format| (LAST_RELEASED..=VERSION).contains(format))
+    });
     // Only validated here: `Config::event_file_bytes` returns it.
     reader.number("event_file_bytes", 0, 64 << 10..=8 << 20);
     StorageConfig {
         cache_bytes,
         reserve_bytes,
-        format: u8::try_from(format).unwrap_or(VERSION),
+        format,
         keep_events: keep_events(&mut reader, keep_executions),
         archive: reader.given("archive", "a directory, or s3://BUCKET/PREFIX", |entry| {
             Some(ArchiveLocation::named(entry.text().filter(|text| !text.is_empty())?, directory))

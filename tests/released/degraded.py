@@ -4,6 +4,7 @@
     degraded.py BINARY [RELEASE]
 
 A node serves only in the format of the last release or a newer one, so both ways must adopt that without help.
+Without a majority it cannot, and must say so.
 Needs Python 3 and libfaketime.
 """
 import json
@@ -13,6 +14,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -87,6 +89,25 @@ def with_dead_member(nodes: Any, was: Json, dead: int) -> None:
     await_format(Api(recordings.API[dead - 1], token), FORMATS["VERSION"])
 
 
+def without_majority(nodes: Any, _: Json, node: int) -> None:
+    recordings.configure_cluster(nodes)
+    nodes.start(recordings.API[node - 1], "server", "--config", "cluster.toml", "--node", str(node))
+    api = Api(recordings.API[node - 1], recordings.mint_token(nodes))
+
+    deadline = time.monotonic() + 60
+    while "is listening" not in (nodes.place / f"log-{api.port}").read_text():
+        require(time.monotonic() < deadline, "the node does not start")
+        time.sleep(0.05)
+
+    reason = "a format from before the last release"
+    for path in ("/readyz", "/api/scheduled-tasks/?consistency=local"):
+        problem = api.ask("GET", path, wanted=[503])
+        require(problem["code"] == "not_ready" and reason in problem["detail"], f"{path}: {problem}")
+    warnings = api.ask("GET", "/api/cluster/status")["warnings"]
+    require(any(reason in warning for warning in warnings), f"the status has only {warnings}")
+    require(recordings.status_of(api.port, "/assets/style.css") == 200, "the page of the refusal has no style")
+
+
 def after_restore(nodes: Any, was: Json, data: str) -> None:
     keys = []
     if (nodes.place / recordings.FAKE_KEYS).exists():
@@ -120,12 +141,12 @@ def check(binary: str, archive: Path, how: str, scenario: Callable[..., None], a
         except SystemExit as problem:
             print(f"{what}: {problem}", flush=True)
             return False
-    print(f"{what}: serves and fires", flush=True)
+    print(f"{what}: passed", flush=True)
     return True
 
 
 def main(binary: str, release: str = "*") -> bool:
-    results = []
+    results = [check(binary, recordings.HERE / "0.4.0/three-nodes.tar.xz", "alone", without_majority, 1)]
     for number, archive in enumerate(sorted(recordings.HERE.glob(f"{release}/three-nodes.tar.xz"))):
         dead = number % 3 + 1
         results.append(check(binary, archive, f"without node {dead}", with_dead_member, dead))

@@ -23,7 +23,7 @@ use crate::router::{HandlerService, Resource, Route};
 use crate::shards::{proxy, routing};
 
 /// The resources that a node serves in any format, so that an operator can find out why it serves no others.
-const DIAGNOSTICS: [&str; 4] = ["/healthz", "/readyz", "/metrics", "/api/cluster/status"];
+const DIAGNOSTICS: [&str; 5] = ["/assets/{name}", "/healthz", "/readyz", "/metrics", "/api/cluster/status"];
 
 /// Serves a request to a resource. `handlers` has one handler for each of its routes, in their order.
 pub(crate) async fn guard(

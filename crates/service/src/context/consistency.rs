@@ -18,7 +18,7 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Why a node with an outdated state serves nothing, and the remedy.
 pub(crate) const OUTDATED: &str = "the cluster still has a format from before the last release, in which this node does not serve: \
-                                   remove an old storage.format from the other nodes, or stop all nodes and start them with this program";
+                                   it waits until a majority runs this program, and no running node has an older program or an older storage.format";
 
 impl Service {
     /// Waits while the state has a format in which no node serves. A new or upgraded cluster leaves it within moments.

@@ -159,6 +159,9 @@ impl<'a> ClusterService<'a> {
         if caller.may(Permission::ManageCluster).is_ok() {
             status.own_warnings.extend(self.alert_service().held_disk_warning(&status));
         }
+        if self.has_outdated_state() {
+            status.own_warnings.push(crate::context::consistency::OUTDATED.to_owned());
+        }
         status.own_warnings.extend(keys.warnings());
         status.own_warnings.extend(self.shard_service().cold_start_warnings());
         let tenant = &caller.principal.tenant;
