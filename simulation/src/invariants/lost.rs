@@ -69,7 +69,13 @@ fn walk(evidence: &Evidence, task: TaskId, history: &TaskHistory) -> Result<(), 
             }
         }
     }
-    moved(evidence, task, history)
+
+    // A task that events or other tasks can start is finished at `max_runs`, even with a moved occurrence ahead.
+    let is_finished = history.segments.last().is_some_and(|segment| {
+        let rules = SchedulingRules::of(&segment.definition);
+        walk.is_exhausted(segment) && (rules.listens.is_some() || rules.after.is_some())
+    });
+    if is_finished { Ok(()) } else { moved(evidence, task, history) }
 }
 
 impl Walk<'_> {
