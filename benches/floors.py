@@ -44,19 +44,18 @@ def request(url: str, body: object = None, token: str = "") -> Any:
         return json.load(response)
 
 
-def wait(condition: Callable[[], bool]) -> None:
+def wait(condition: Callable[[], bool], interval_seconds: float = 0.1) -> None:
     deadline = time.monotonic() + WAIT_SECONDS_MAX
     while not condition():
         if time.monotonic() > deadline:
             sys.exit(f"the work did not end within {WAIT_SECONDS_MAX} s")
-        time.sleep(0.1)
+        time.sleep(interval_seconds)
 
 
 @contextmanager
-def server(command: Callable[[int], list[str]], ready_path: str) -> Iterator[str]:
-    """Runs a server on a free port, and yields its URL."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
+def server_process(command: Callable[[int], list[str]], ready_path: str, port: int = 0) -> Iterator[tuple[int, str]]:
+    """Runs a server on a port, by default a free one, and yields its process id and its URL."""
+    with socket.create_server(("127.0.0.1", port)) as probe:
         port = probe.getsockname()[1]
     url = f"http://127.0.0.1:{port}"
 
@@ -72,9 +71,16 @@ def server(command: Callable[[int], list[str]], ready_path: str) -> Iterator[str
     with subprocess.Popen(command(port), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
         try:
             wait(is_ready)
-            yield url
+            yield process.pid, url
         finally:
             process.kill()
+
+
+@contextmanager
+def server(command: Callable[[int], list[str]], ready_path: str, port: int = 0) -> Iterator[str]:
+    """As `server_process`, but yields only the URL."""
+    with server_process(command, ready_path, port) as (_, url):
+        yield url
 
 
 def busy_seconds() -> float:

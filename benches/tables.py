@@ -50,6 +50,19 @@ def jobs(reports: list[Report]) -> str:
     return f"{table(header, workers)}\n{table(['256 clients', 'per second', 'refused'], requests)}"
 
 
+def bursts(reports: list[Report]) -> str:
+    rows = []
+    for report in reports:
+        # Actix's threads have a bar in their names, which would end the cell.
+        shares = {name.replace("|", r"\|"): percent for name, percent in report["threads"].items()}
+        busiest, *others = (f"`{name}` {percent:.0f} %" for name, percent in shares.items())
+        figures = [number(report[field]) for field in ("per_second", "cpu_us_each", "tail_cpu_us_each", "peak_mib")]
+        rows.append([f"`{report['work']}`", f"{report['count']:,}", *figures, busiest, ", ".join(others[:3])])
+
+    header = ["work", "count", "per second", "CPU µs each", "of which in the tail", "peak MiB"]
+    return table([*header, "busiest thread", "next threads"], rows)
+
+
 def endurance(reports: list[Report]) -> str:
     loads, checks = [], []
     for report in reports:
@@ -143,6 +156,7 @@ SCRIPTS: dict[str, tuple[list[str], Callable[[list[Report]], str]]] = {
     "try": ([""], trying),
     "sql": ([""], sql),
     "jobs": ([""], jobs),
+    "bursts": ([""], bursts),
     "failures": ([""], failures),
     "campaigns": ([""], campaigns),
     "split": (["--by files", "--by cases"], split),
