@@ -17,6 +17,7 @@
 //! | `dispatcher`, `attempt` | every node | start the attempts granted to this incarnation of the node, and report their results |
 //! | `agent` | every host | the loop that exchanges heartbeats for attempts, and starts lent occurrences, between the ports `Cluster`, `Supervisors` and `Ledger` |
 //! | `pool` | every node and host | the threads for work that grows with a user's input. Tenants take turns there |
+//! | `thread` | every node | a thread for tasks that must not delay the actors |
 //! | `ports` | | the traits for all I/O: log, leader, clock, entropy, artifacts, executors |
 
 pub mod agent;
@@ -32,5 +33,6 @@ pub mod ports;
 pub mod queue_watch;
 mod supervisor;
 pub mod task;
+pub mod thread;
 pub mod wheel;
 pub mod worker;
