@@ -5,6 +5,7 @@
 
 use std::future::Future;
 use std::net::{SocketAddr, TcpListener};
+use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -71,8 +72,9 @@ const STORE: &str = "store";
 /// If the read models are damaged again within this time, the node stops instead of rebuilding them, so that
 /// an operator checks the disk.
 const REBUILD_INTERVAL_MIN: Duration = Duration::from_secs(600);
-/// The number of HTTP worker threads.
-const HTTP_WORKERS: usize = 2;
+/// There is an HTTP worker thread for each core, within these limits. Each needs memory for its own routes.
+const HTTP_WORKERS_MIN: usize = 2;
+const HTTP_WORKERS_MAX: usize = 16;
 
 /// A node for development.
 #[derive(Clone, Debug)]
@@ -400,7 +402,9 @@ fn serve_options(
     spans: Spans,
 ) -> Result<ServeOptions, RunError> {
     Ok(ServeOptions {
-        workers: HTTP_WORKERS,
+        workers: std::thread::available_parallelism()
+            .map_or(1, NonZero::get)
+            .clamp(HTTP_WORKERS_MIN, HTTP_WORKERS_MAX),
         origins: config.cors_origins.clone(),
         public_url: node.public_url.parse().ok().filter(|_| node.has_public_url),
         trusted_proxies: config.trusted_proxies.clone(),
@@ -459,8 +463,11 @@ fn spawn_background_tasks(
     concurrency::spawn_local(log_cluster_changes(node.group.clone(), config.raft.heartbeat));
     concurrency::spawn_local(super::memory::keep_limits_current(node, timer.disk_space.clone()));
     sample_raft_on_scrape(node.group.clone(), &metrics);
-    concurrency::spawn_local(super::task_health::sample(node.service.clone(), metrics.clone()));
-    concurrency::spawn_local(sample_gauges(replica, projections, metrics));
+    let service = node.service.clone();
+    node.upkeep.spawn(move || {
+        concurrency::spawn_local(super::task_health::sample(service, metrics.clone()));
+        sample_gauges(replica, projections, metrics)
+    });
 }
 
 /// If the read models are damaged, logs that once, records the rebuild and returns the error.
@@ -569,5 +576,6 @@ async fn sample_gauges(replica: Arc<LocalReplica>, projections: Projections, met
             metrics.agents.sample(state);
         });
         metrics.read_model_lag.set(projections.lag());
+        metrics.ledger_lag.set(projections.ledger_lag() as u64);
     }
 }

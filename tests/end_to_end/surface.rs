@@ -29,7 +29,9 @@ fn metrics_count_what_matters() {
     }
     let metrics = read();
     assert_eq!(metrics.status, 200);
-    for name in ["escapement_queue_depth ", "escapement_read_model_lag_entries "] {
+    for name in
+        ["escapement_queue_depth ", "escapement_read_model_lag_entries ", "escapement_ledger_lag_events "]
+    {
         assert!(metrics.body.contains(name), "{name}in\n{}", metrics.body);
     }
     let shaped = |line: &str| line.starts_with('#') || line.is_empty() || line.starts_with("escapement_");

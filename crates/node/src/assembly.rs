@@ -1,7 +1,7 @@
 //! Assembles a node. The binary and the simulation share this wiring.
 //!
 //! All I/O is injected through [`NodeDependencies`]. The actors run in the caller's `LocalSet`. The Raft log runs on the
-//! given runtime, or with the actors if there is none.
+//! given runtime, and the read models, the ledger and the upkeep each on a thread. In the simulator, all run with the actors.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,6 +14,7 @@ use escapement_actors::pool::Pool;
 use escapement_actors::ports::{ArtifactStore, Clock, Entropy, Executors, Leader, Leadership, Observer};
 use escapement_actors::queue_watch::QueueWatch;
 use escapement_actors::task::{IDLE, TaskRouter, TaskRouterDependencies};
+use escapement_actors::thread::TaskThread;
 use escapement_actors::wheel::{WheelDependencies, WheelHandle};
 use escapement_actors::worker::clocks::ClockWatch;
 use escapement_actors::worker::{LEASE, Leases, LeasesDependencies};
@@ -29,6 +30,7 @@ use escapement_schedule::zone_data_version;
 use escapement_security::Vault;
 use escapement_service::context::ports::{Configuration, GatewayDependencies};
 use escapement_service::monitoring::notifications::Messenger;
+use escapement_service::runs::dates;
 use escapement_service::runs::test_results::TestResultService;
 use escapement_service::{Service, ServiceDependencies};
 use escapement_telemetry::{Spans, TracedLeader};
@@ -151,6 +153,9 @@ pub enum AssemblyError {
     /// The executors could not be created.
     #[error("cannot create the executors: {0}")]
     Executors(String),
+    /// A thread could not be started.
+    #[error("cannot start a thread: {0}")]
+    Thread(std::io::Error),
     /// The Raft runtime stopped.
     #[error("the Raft runtime stopped")]
     Runtime,
@@ -197,6 +202,8 @@ pub struct Node {
     pub transport: Arc<dyn Transport>,
     /// The service for clients.
     pub service: Service,
+    /// Runs the loops that read history, such as notifications, so that they cannot delay a fire.
+    pub upkeep: TaskThread,
     leadership: watch::Receiver<Leadership>,
     divergence: DivergenceDetector,
     formats: FormatNegotiator,
@@ -226,7 +233,7 @@ impl Node {
             environment,
         } = dependencies;
         let has_quarantine = files.has_quarantine();
-        let projections = Projections::start(replica.clone(), storage, files)?;
+        let projections = Projections::start_on(environment.pool, replica.clone(), storage, files)?;
         let spawner = LogSpawner(log_runtime);
         let history_guard = HistoryGuard {
             node,
@@ -347,6 +354,19 @@ impl Node {
     }
 }
 
+fn start_upkeep(thread: TaskThread, service: Service, leadership: watch::Receiver<Leadership>) {
+    let tasks = move || {
+        concurrency::spawn_local(TestResultService::record_history(service.clone()));
+        concurrency::spawn_local(dates::recall_while_leading(service.clone()));
+        concurrency::spawn_local(dates::pass_waits_while_leading(service.clone()));
+        Notifier::start(service.clone(), leadership.clone());
+        concurrency::spawn_local(evaluate_alerts_periodically(service.clone(), leadership.clone()));
+        advance_while_leading(service, leadership)
+    };
+    // Like the actors, they begin when the caller yields, so a node that it still refuses has done nothing.
+    concurrency::spawn_local(async move { thread.spawn(tasks) });
+}
+
 /// A node whose log is running but whose actors have not started.
 struct Core {
     formation: Formation,
@@ -408,6 +428,7 @@ impl Core {
     }
 
     fn start_actors(self, environment: NodeEnvironment, lease: Duration) -> Result<Node, AssemblyError> {
+        let upkeep = TaskThread::start(environment.pool, "upkeep").map_err(AssemblyError::Thread)?;
         let peers = self.start_peer_handler(&environment, lease);
         let service = self.service(&environment, &peers);
         self.serve_agents(&service, &environment, &peers);
@@ -467,12 +488,7 @@ impl Core {
         concurrency::spawn_local(handover.run());
         concurrency::spawn_local(step_down_with_a_bad_clock(group.clone(), clocks.clone()));
         concurrency::spawn_local(timekeeper.run());
-        concurrency::spawn_local(TestResultService::record_history(service.clone()));
-        concurrency::spawn_local(escapement_service::runs::dates::recall_while_leading(service.clone()));
-        concurrency::spawn_local(escapement_service::runs::dates::pass_waits_while_leading(service.clone()));
-        Notifier::start(service.clone(), leadership.clone());
-        concurrency::spawn_local(evaluate_alerts_periodically(service.clone(), leadership.clone()));
-        concurrency::spawn_local(advance_while_leading(service.clone(), leadership.clone()));
+        start_upkeep(upkeep.clone(), service.clone(), leadership.clone());
         Ok(Node {
             id,
             replica,
@@ -485,6 +501,7 @@ impl Core {
             clocks,
             transport,
             service,
+            upkeep,
             leadership,
             divergence,
             formats,

@@ -173,6 +173,8 @@ pub struct Metrics {
     pub sync_pending: Gauge<f64, AtomicU64>,
     /// Applied entries that the read models have not processed yet.
     pub read_model_lag: Gauge<u64, AtomicU64>,
+    /// Events that the other read models have, and the ledger has not processed yet.
+    pub ledger_lag: Gauge<u64, AtomicU64>,
     /// Free disk space available for data, in bytes.
     pub disk_free: Gauge<u64, AtomicU64>,
     /// Metrics of damaged data and its repair.
@@ -250,6 +252,7 @@ impl Metrics {
             applied_index: Gauge::default(),
             sync_pending: Gauge::default(),
             read_model_lag: Gauge::default(),
+            ledger_lag: Gauge::default(),
             disk_free: Gauge::default(),
             damage: DamageMetrics::default(),
             notifications: NotificationMetrics::default(),
@@ -306,6 +309,12 @@ impl Metrics {
         registry.register(
             "read_model_lag_entries",
             "Applied entries not yet processed by the read models",
+            lag,
+        );
+        let lag = self.ledger_lag.clone();
+        registry.register(
+            "ledger_lag_events",
+            "Events by which the ledger is behind the other read models",
             lag,
         );
         registry.register("disk_free_bytes", "Free disk space available for data", self.disk_free.clone());

@@ -40,6 +40,7 @@ pub(super) struct CompactionSnapshot {
     pub(super) log_index: u64,
     pub(super) state: ClusterState,
     pub(super) models: Models,
+    pub(super) ledgers: Ledgers,
     /// Whether it lacks the data of a tenant that was deleted later.
     pub(super) is_partial: bool,
 }
@@ -48,9 +49,9 @@ impl CompactionSnapshot {
     /// Reads a compaction snapshot.
     pub(super) fn open(stored: &StoredSnapshot) -> Result<Self, Failure> {
         let mut rows = Vec::new();
-        let (header, mut models, state) = read_whole(&mut stored.contents(), &mut |row| rows.push(row))?;
-        models.ledgers = Ledgers::of_snapshot(rows, &state);
-        Ok(Self { log_index: header.log_index, state, models, is_partial: header.is_partial })
+        let (header, models, state) = read_whole(&mut stored.contents(), &mut |row| rows.push(row))?;
+        let ledgers = Ledgers::of_snapshot(rows, &state);
+        Ok(Self { log_index: header.log_index, state, models, ledgers, is_partial: header.is_partial })
     }
 
     /// The log's compaction snapshot, advanced to a log entry.
@@ -74,6 +75,7 @@ impl CompactionSnapshot {
             self.is_partial |= record.is_erased() && record.header.origin.is_none();
             self.state.evolve(&record);
             self.models.fold(&record, &NullStorage)?;
+            self.ledgers.fold(&record, &NullStorage)?;
             if self.models.unflushed >= FOLD_BATCH_RECORDS {
                 self.drop_finished_executions();
             }
@@ -87,23 +89,23 @@ impl CompactionSnapshot {
     pub(super) fn forget(&mut self, tenant: TenantId) -> Result<(), Failure> {
         self.state.forget_tenant(tenant);
         self.is_partial = true;
-        self.models.ledgers.forget(tenant, &NullStorage)?;
+        self.ledgers.forget(tenant, &NullStorage)?;
         self.models.forget(tenant, &NullStorage)
     }
 
     fn drop_finished_executions(&mut self) {
         let written = self.models.flush_into(Flush::Everything, &mut Vec::new());
         self.models.flushed(&written);
-        self.models.ledgers.encode();
+        self.ledgers.encode();
     }
 
     /// Drops the verdicts that have expired on this node, or all of them while a member could not read them.
     pub(super) fn limit_ledgers(mut self, core: &Core) -> Result<Self, Failure> {
         if core.replica.supports(Capability::Verdicts) {
-            let cutoffs = core.models.read().ledgers.cutoffs();
-            self.models.ledgers.expire_like(&cutoffs, &NullStorage)?;
+            let cutoffs = core.ledgers.read().cutoffs();
+            self.ledgers.expire_like(&cutoffs, &NullStorage)?;
         } else {
-            self.models.ledgers = Ledgers::default();
+            self.ledgers = Ledgers::default();
         }
         Ok(self)
     }
@@ -153,7 +155,7 @@ impl CompactionSnapshot {
             statistics: self.models.statistics.len() as u64,
             open: open.len() as u64,
             is_partial: self.is_partial,
-            ledger_rows: self.models.ledgers.rows().count() as u64,
+            ledger_rows: self.ledgers.rows().count() as u64,
         };
         write_part(&codec::encode(&header), to)?;
         for (tenant, statistics) in &self.models.statistics {
@@ -162,7 +164,7 @@ impl CompactionSnapshot {
         for row in open {
             write_part(&row.encode_beside(&self.state), to)?;
         }
-        for (key, value) in self.models.ledgers.rows() {
+        for (key, value) in self.ledgers.rows() {
             write_part(&key, to)?;
             write_part(value, to)?;
         }

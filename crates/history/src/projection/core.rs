@@ -8,6 +8,8 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::ledger_follower::LedgerQueue;
+use super::ledgers::Ledgers;
 use super::models::{Models, checkpoints};
 use crate::event_log::EventLog;
 use crate::output::CapturedOutput;
@@ -21,6 +23,9 @@ pub(super) struct Core {
     pub(super) files: Arc<dyn Files>,
     pub(super) log: EventLog,
     pub(super) models: RwLock<Models>,
+    /// Taken after `models`.
+    pub(super) ledgers: RwLock<Ledgers>,
+    pub(super) ledger_queue: LedgerQueue,
     /// Held while cached rollups and event digests are read or written. Taken before `models`.
     pub(super) cache: Mutex<()>,
     pub(super) output: Arc<CapturedOutput>,
@@ -42,6 +47,15 @@ pub(super) struct Core {
     pub(super) pruning_failure: Mutex<Option<String>>,
     pub(super) failed: watch::Sender<Option<Arc<Failure>>>,
     pub(super) stopping: CancellationToken,
+}
+
+/// Ends the projections with the task that holds it, even if that panics. This wakes all waiters.
+pub(super) struct FailOnDrop(pub(super) Arc<Core>);
+
+impl Drop for FailOnDrop {
+    fn drop(&mut self) {
+        self.0.fail(Failure::Stopped);
+    }
 }
 
 /// The pipeline's backlog.
@@ -96,6 +110,8 @@ impl Core {
         Ok(Self {
             log,
             models,
+            ledgers: RwLock::default(),
+            ledger_queue: LedgerQueue::default(),
             cache: Mutex::new(()),
             output: output.map_err(Failure::Files)?,
             waits_for_repair: watch::Sender::new(false),

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use actix::Actor;
 use bytes::Bytes;
 use escapement_actors::local_replica::LocalReplica;
+use escapement_actors::pool::Pool;
+use escapement_actors::thread::TaskThread;
 use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::messages::record::{ChainHead, Record};
@@ -19,11 +20,11 @@ use super::execution::ExecutionRow;
 use super::execution_summary::{ExecutionMetrics, each_of_tasks, failures};
 use super::executions::{decode, load, remove_row};
 use super::listing::{ExecutionPage, ExecutionQuery, list};
-use super::pipeline::{Pipeline, Runner};
+use super::pipeline::Runner;
 use super::statistics::Statistics;
 use super::streams::{StreamPage, stored_at_or_after, stored_first_after, stored_last, walk_back};
 use super::task_retention::is_kept_for_caller;
-use super::{parameters, rollup_cache, summaries};
+use super::{ledger_follower, parameters, rollup_cache, summaries};
 use crate::event_log::{EventLog, EventPage};
 use crate::output::CapturedOutput;
 use crate::persistence::failure::{Failure, HashChainError};
@@ -47,21 +48,40 @@ pub struct Pruned {
 }
 
 impl Projections {
-    /// Opens the read models, the event log and captured output, and starts the actor that folds what
-    /// `machine` publishes from now on. Call it before the log applies anything, or the missed records must
-    /// be fetched.
-    ///
-    /// Must be called in an actix system or a Tokio `LocalSet`, where the actor then runs.
+    /// As [`Projections::start_on`], on the caller's thread.
     ///
     /// # Errors
-    /// [`Failure`] if the storage fails or its contents cannot be read.
+    /// As [`Projections::start_on`].
     pub fn start(
         replica: Arc<LocalReplica>,
         storage: Arc<dyn Storage>,
         files: Arc<dyn Files>,
     ) -> Result<Self, Failure> {
+        Self::start_on(Pool::Inline, replica, storage, files)
+    }
+
+    /// Opens the read models, the event log and captured output, and starts the tasks that fold what
+    /// `replica` publishes from now on. Call it before the log applies anything, or the missed records must
+    /// be fetched.
+    ///
+    /// Must be called in a Tokio `LocalSet`, with which the tasks end.
+    ///
+    /// # Errors
+    /// [`Failure`] if the storage fails or its contents cannot be read.
+    pub fn start_on(
+        pool: Pool,
+        replica: Arc<LocalReplica>,
+        storage: Arc<dyn Storage>,
+        files: Arc<dyn Files>,
+    ) -> Result<Self, Failure> {
         let core = Arc::new(Core::open(replica, storage, files)?);
-        Pipeline::new(Runner::new(core.clone())).start();
+        let models_thread = TaskThread::start(pool, "models").map_err(Failure::Files)?;
+        let ledger_thread = TaskThread::start(pool, "ledger").map_err(Failure::Files)?;
+
+        let runner = Runner::new(core.clone());
+        models_thread.spawn(|| runner.run());
+        let followed = core.clone();
+        ledger_thread.spawn(|| ledger_follower::follow(followed));
         Ok(Self(core))
     }
 

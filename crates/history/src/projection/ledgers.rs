@@ -1,9 +1,7 @@
 //! Stores the [ledger](escapement_domain::monitoring::ledger) of each tenant.
 //!
-//! A ledger has its own position in the event log. It is written less often than the other models, and an earlier release does
-//! not write it at all, so after a start it catches up in the background.
-//!
-//! Invariant: no event is pruned while a ledger is behind. From format 25, the compaction snapshot has the rows of the pruned ones.
+//! A ledger has its own position in the event log, from which its [follower](super::ledger_follower) continues. It is written
+//! less often than the other models. From format 25, the compaction snapshot has the rows of the pruned events.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +14,6 @@ use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::ledger::{Key, Ledger, Reader, Source};
 use escapement_domain::state::ClusterState;
 
-use super::compaction::CompactionSnapshot;
-use super::core::Core;
 use super::executions::Flush;
 use super::handle::Projections;
 use super::ledger_keys::RowKey;
@@ -126,6 +122,8 @@ pub(super) struct Ledgers {
     is_stored: bool,
     /// The times before which verdicts have expired.
     cutoffs: BTreeMap<TenantId, Timestamp>,
+    /// Why a record could not be folded.
+    failure: Option<String>,
 }
 
 impl Ledgers {
@@ -157,32 +155,49 @@ impl Ledgers {
         tenant: TenantId,
         read: impl FnOnce(&Ledger, &dyn Source) -> T,
     ) -> Result<T, Failure> {
+        self.check()?;
         self.unwritten.with(storage, tenant, |source| match self.tenants.get(&tenant) {
             Some(ledger) => read(ledger, source),
             None => read(&Ledger::open(source), source),
         })
     }
 
-    fn folded(&self, storage: &dyn Storage, tenant: TenantId) -> Result<u64, Failure> {
+    pub(super) fn folded(&self, storage: &dyn Storage, tenant: TenantId) -> Result<u64, Failure> {
         self.read(storage, tenant, |ledger, _| ledger.folded())
     }
 
-    /// Applies a record if it is the next one of its tenant's ledger.
-    pub(super) fn fold(&mut self, record: &Record, storage: &dyn Storage) -> Result<(), Failure> {
+    /// Applies a record if it is the next one of its tenant's ledger. Returns `false` if earlier ones are missing.
+    pub(super) fn fold(&mut self, record: &Record, storage: &dyn Storage) -> Result<bool, Failure> {
+        self.check()?;
+        self.fold_next(record, storage).inspect_err(|failure| self.failure = Some(failure.to_string()))
+    }
+
+    /// After a failed fold, the rows may have a part of its record. They must then be neither read nor written.
+    fn check(&self) -> Result<(), Failure> {
+        let failed = |detail: &String| Err(Failure::Row { tree: TREE.name(), detail: detail.clone() });
+        self.failure.as_ref().map_or(Ok(()), failed)
+    }
+
+    fn fold_next(&mut self, record: &Record, storage: &dyn Storage) -> Result<bool, Failure> {
         let tenant = record.header.tenant;
+        let mut is_known = false;
         let cached = self.unwritten.with(storage, tenant, |source| {
             let ledger = self.tenants.entry(tenant).or_insert_with(|| Ledger::open(source));
             let is_first = || ledger.folded() == 0 && arrival_begin(record).is_some();
             let is_next = record.header.sequence == ledger.folded() + 1 || is_first();
+            is_known = record.header.sequence <= ledger.folded();
             is_next.then(|| ledger.fold(record, source)).map(|()| ledger.cached())
         })?;
-        let Some(cached) = cached else { return Ok(()) };
+        let Some(cached) = cached else { return Ok(is_known) };
 
         self.dirty.insert(tenant);
         if self.is_stored && cached >= if self.is_in_burst { CACHED_IN_BURST_MAX } else { CACHED_MAX } {
             self.overflow();
         }
-        if record.ends_tenant() { self.forget(tenant, storage) } else { Ok(()) }
+        if record.ends_tenant() {
+            self.forget(tenant, storage)?;
+        }
+        Ok(true)
     }
 
     /// Removes all rows of a tenant, except for its position.
@@ -196,7 +211,12 @@ impl Ledgers {
     }
 
     /// Replaces a tenant's ledger with that of a compaction snapshot.
-    fn adopt(&mut self, tenant: TenantId, snapshot: &Self, storage: &dyn Storage) -> Result<(), Failure> {
+    pub(super) fn adopt(
+        &mut self,
+        tenant: TenantId,
+        snapshot: &Self,
+        storage: &dyn Storage,
+    ) -> Result<(), Failure> {
         self.forget(tenant, storage)?;
         self.tenants.remove(&tenant);
         let rows = snapshot.unwritten.changed.range(RowKey::all(tenant));
@@ -283,6 +303,10 @@ impl Ledgers {
 
     /// Adds the changes to a batch, if their time has come.
     pub(super) fn flush_into(&mut self, flush: Flush, batch: &mut Vec<Write>) {
+        if self.failure.is_some() {
+            return;
+        }
+
         self.is_stored = true;
         if let Flush::At(tick) = flush {
             let is_full = self.limit_memory();
@@ -312,66 +336,16 @@ impl Ledgers {
     }
 }
 
-impl Core {
-    /// The sequences of a tenant that the other models have, and its ledger lacks.
-    fn missing_in_ledger(&self, tenant: TenantId) -> Result<Range<u64>, Failure> {
-        let models = self.models.read();
-        Ok(models.ledgers.folded(&*self.storage, tenant)? + 1..models.folded(tenant).sequence + 1)
-    }
-
-    pub(super) fn has_ledger_behind(&self) -> Result<bool, Failure> {
-        for tenant in self.log.heads().into_keys() {
-            if !self.missing_in_ledger(tenant)?.is_empty() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Takes the ledgers whose next events are pruned from the compaction snapshot.
-    pub(super) fn resume_ledgers(&self) -> Result<(), Failure> {
-        let Some(stored) = self.log.compaction_snapshot() else { return Ok(()) };
-        let mut snapshot = None;
-        for tenant in self.log.heads().into_keys() {
-            let is_pruned = self.missing_in_ledger(tenant)?.start <= self.log.begin(tenant).sequence;
-            if is_pruned && stored.header().chain(tenant).1.sequence > 0 {
-                let snapshot = match &mut snapshot {
-                    Some(snapshot) => snapshot,
-                    unread => unread.insert(CompactionSnapshot::open(&stored)?),
-                };
-                self.models.write().ledgers.adopt(tenant, &snapshot.models.ledgers, &*self.storage)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Folds up to `limit` records that ledgers lack. Returns whether those were all.
-    pub(super) fn catch_up_ledgers(&self, mut limit: usize) -> Result<bool, Failure> {
-        for tenant in self.log.heads().into_keys() {
-            let missing = self.missing_in_ledger(tenant)?;
-            if missing.is_empty() {
-                continue;
-            }
-
-            for record in self.log.walk_from(tenant, missing.start.max(self.log.begin(tenant).sequence + 1)) {
-                let record = record?;
-                if record.header.sequence >= missing.end {
-                    break;
-                }
-                if limit == 0 {
-                    return Ok(false);
-                }
-                self.models.write().ledgers.fold(&record, &*self.storage)?;
-                limit -= 1;
-            }
-        }
-        Ok(true)
-    }
-}
-
 impl Projections {
-    /// Reads a tenant's ledger as it is at `now`. Returns `false` instead while it is catching up. Nothing is folded meanwhile,
-    /// so `read` should look at few tasks.
+    /// How many records the ledgers are behind the other models, apart from any that they must read from the event log. A large
+    /// record counts as several.
+    #[must_use]
+    pub fn ledger_lag(&self) -> usize {
+        self.core().ledger_queue.lag()
+    }
+
+    /// Reads a tenant's ledger as it is at `now`. It has every record that the other models have. Returns `false` instead
+    /// while it is catching up from the event log. No ledger is folded meanwhile, so `read` should look at few tasks.
     ///
     /// # Errors
     /// [`Failure`] if the storage fails or a row cannot be read.
@@ -381,9 +355,12 @@ impl Projections {
         now: Timestamp,
         read: &mut dyn FnMut(Reader<'_>),
     ) -> Result<bool, Failure> {
-        let models = self.core().models.read();
-        models.ledgers.read(&*self.core().storage, tenant, |ledger, source| {
-            let is_current = ledger.folded() >= models.folded(tenant).sequence;
+        let core = self.core();
+        let last = core.models.read().folded(tenant).sequence;
+        core.await_ledgers()?;
+
+        core.ledgers.read().read(&*core.storage, tenant, |ledger, source| {
+            let is_current = ledger.folded() >= last;
             is_current.then(|| read(ledger.reader(source, now))).is_some()
         })
     }
@@ -398,7 +375,8 @@ impl Projections {
         attention_at: Option<Timestamp>,
         limit: usize,
     ) -> Result<BTreeSet<TaskId>, Failure> {
-        let models = self.core().models.read();
+        self.core().await_ledgers()?;
+        let ledgers = self.core().ledgers.read();
         let storage = &*self.core().storage;
         let cached = |ledger: &Ledger, source: &dyn Source| {
             let reader = ledger.reader(source, attention_at.unwrap_or(Timestamp::MIN));
@@ -408,12 +386,12 @@ impl Projections {
             }
             tasks
         };
-        let mut tasks = models.ledgers.read(storage, tenant, cached)?;
+        let mut tasks = ledgers.read(storage, tenant, cached)?;
 
         let marks = if attention_at.is_some() { Key::ATTENTION } else { Key::TASKS };
         for range in attention_at.into_iter().flat_map(Key::troubles).chain([marks]) {
             let range = RowKey::of(tenant, range.start)..RowKey::of(tenant, range.end);
-            let stored = models.ledgers.unwritten.keys(storage, range, limit)?;
+            let stored = ledgers.unwritten.keys(storage, range, limit)?;
             tasks.extend(stored.iter().filter_map(|key| key.task()));
         }
         Ok(tasks)
@@ -431,8 +409,7 @@ impl Projections {
             let is_kept =
                 core.replica.read(|state| state.legal_holds().has_any(tenant) || state.is_moving(tenant));
             if !is_kept && removed < EXPIRY_BATCH {
-                removed +=
-                    core.models.write().ledgers.expire(tenant, cutoff, EXPIRY_BATCH, &*core.storage)?;
+                removed += core.ledgers.write().expire(tenant, cutoff, EXPIRY_BATCH, &*core.storage)?;
             }
         }
         Ok(removed)

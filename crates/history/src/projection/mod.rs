@@ -2,7 +2,7 @@
 //!
 //! The [pipeline](Projections::start) appends each record to the [event log](crate::event_log) and
 //! immediately folds it into the in-memory models. Periodically it writes and syncs the new records, then
-//! writes rows and checkpoints in one batch. Readers on any thread check memory first and then the disk.
+//! writes rows and checkpoints in one batch. The ledgers follow on another thread. Readers on any thread check memory first and then the disk.
 //!
 //! Invariants: a read model is a function of the event log, and a rebuild is identical byte for byte until
 //! events are pruned or archived; nothing
@@ -25,6 +25,7 @@ mod executions;
 mod failure_groups;
 mod handle;
 mod intake;
+mod ledger_follower;
 mod ledger_keys;
 mod ledgers;
 pub mod lent;

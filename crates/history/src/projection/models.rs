@@ -1,4 +1,4 @@
-//! All read models together: applying records to them, and flushing them.
+//! All read models except for the ledgers: applying records to them, and flushing them.
 //!
 //! A flush writes one batch, including the checkpoints. After a crash the models therefore match their
 //! checkpoints exactly, and the event log reaches at least as far.
@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::execution::ExecutionRow;
 use super::executions::{Executions, ExecutionsFlush, Flush};
-use super::ledgers::Ledgers;
 use super::quarter_hours::{QuarterHours, QuarterHoursFlush};
 use super::statistics::Statistics;
 use super::streams::{StreamIndex, StreamIndexFlush};
@@ -38,8 +37,6 @@ pub(super) struct Models {
     pub(super) statistics: BTreeMap<TenantId, Statistics>,
     pub(super) quarter_hours: QuarterHours,
     pub(super) summaries: Summaries,
-    /// They have their own positions, and are flushed separately.
-    pub(super) ledgers: Ledgers,
     /// Whether the storage has no quarter hours yet.
     lacks_quarter_hours: bool,
     folded: BTreeMap<TenantId, Checkpoint>,
@@ -159,7 +156,6 @@ impl Models {
             self.quarter_hours.fold(tenant, &started, record.header.at, storage)?;
         }
         self.notes.fold(record);
-        self.ledgers.fold(record, storage)?;
         self.summaries.fold(record, storage)?;
         let statistics = self.statistics.entry(tenant).or_default();
         if let Some(moved) = moved {

@@ -1,4 +1,4 @@
-//! The actor that folds published records, writes them in batches, and fetches missing ones.
+//! The task that folds published records, writes them in batches, and fetches missing ones.
 //!
 //! It folds records as they arrive, independently of the disk. At most one write and one sync are in flight.
 //! A write makes the event log durable before the models' checkpoints advance. A sync covers what was written
@@ -8,10 +8,10 @@ mod fetching;
 mod recovery;
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::prelude::*;
 use bytes::Bytes;
 use escapement_actors::local_replica::Applied;
 use escapement_base::identifier::TenantId;
@@ -24,7 +24,7 @@ use tokio::time::MissedTickBehavior;
 
 use self::fetching::Fetched;
 use super::catch_up::CatchUp;
-use super::core::{Core, Load};
+use super::core::{Core, FailOnDrop, Load};
 use super::executions::Flush;
 use super::intake::Intake;
 use super::models::{Models, ModelsFlush};
@@ -50,31 +50,8 @@ const TICKS_TO_FLUSH: u64 = 2;
 const TICKS_TO_SYNC: u64 = 4;
 /// Ticks after startup for which writes wait for the log to be reapplied.
 const TICKS_TO_REPLAY: u64 = 40;
-/// Records folded before yielding to other actors.
+/// Records folded before the pipeline yields.
 const FOLD_SLICE_RECORDS: usize = 64;
-/// Records that a ledger reads from the event log before it yields.
-const LEDGER_SLICE_RECORDS: usize = 1_024;
-
-/// The actor around a [`Runner`].
-pub(super) struct Pipeline {
-    runner: Option<Runner>,
-}
-
-impl Pipeline {
-    pub(super) fn new(runner: Runner) -> Self {
-        Self { runner: Some(runner) }
-    }
-}
-
-impl Actor for Pipeline {
-    type Context = Context<Self>;
-
-    fn started(&mut self, context: &mut Self::Context) {
-        if let Some(runner) = self.runner.take() {
-            context.spawn(runner.run().into_actor(self).map(|(), _, context| context.stop()));
-        }
-    }
-}
 
 type Batch = (LogFlush, ModelsFlush, u64);
 
@@ -102,15 +79,7 @@ pub(super) struct Runner {
     fetch_at: u64,
     flush_due: bool,
     sync_due: bool,
-    /// The tick from which ledgers catch up; `None` if they are current.
-    ledgers_due_at: Option<u64>,
-}
-
-impl Drop for Runner {
-    fn drop(&mut self) {
-        // Wake any remaining waiters. After a requested stop there are none.
-        self.core.fail(Failure::Stopped);
-    }
+    _guard: FailOnDrop,
 }
 
 impl Runner {
@@ -140,12 +109,12 @@ impl Runner {
             fetch_at: 0,
             flush_due: false,
             sync_due: false,
-            ledgers_due_at: None,
+            _guard: FailOnDrop(core.clone()),
             core,
         }
     }
 
-    async fn run(mut self) {
+    pub(super) async fn run(mut self) {
         let files = self.core.files.clone();
         let outcome = tokio::select! {
             biased;
@@ -184,38 +153,67 @@ impl Runner {
                     self.publish();
                 }
                 outcome = completed(&mut self.fetching), if takes_fetched => self.end_fetch(outcome).await?,
-                () = tokio::task::yield_now(), if self.ledgers_due_at.is_some_and(|tick| tick <= self.ticks) => {
-                    self.catch_up_ledgers(LEDGER_SLICE_RECORDS)?;
-                }
             }
             self.start_due_work();
         }
     }
 
-    /// Yields regularly to the other actors on this thread, because attempts depend on them and folding is
-    /// less urgent.
+    /// Releases the lock of the models regularly, and yields to any actors that share the thread.
     async fn fold_in_slices(&mut self, entries: Vec<Applied>) -> Result<(), Failure> {
         let mut folded = FOLD_SLICE_RECORDS;
         for applied in entries {
-            for records in
-                applied.copied.chunks(FOLD_SLICE_RECORDS).chain(applied.records.chunks(FOLD_SLICE_RECORDS))
-            {
-                if folded >= FOLD_SLICE_RECORDS {
-                    tokio::task::yield_now().await;
-                    folded = 0;
+            for records in [&applied.copied, &applied.records] {
+                for start in (0..records.len()).step_by(FOLD_SLICE_RECORDS) {
+                    if folded >= FOLD_SLICE_RECORDS {
+                        tokio::task::yield_now().await;
+                        folded = 0;
+                    }
+                    let end = records.len().min(start + FOLD_SLICE_RECORDS);
+                    self.fold(records, start..end)?;
+                    folded += end - start;
                 }
-                self.fold(records)?;
-                folded += records.len();
             }
             self.end_entry(&applied)?;
         }
         Ok(())
     }
 
-    fn fold(&mut self, records: &[Record]) -> Result<(), Failure> {
+    /// Appends records to the event log, and folds the new ones.
+    fn fold(&mut self, records: &Arc<Vec<Record>>, range: Range<usize>) -> Result<(), Failure> {
         let core = self.core.clone();
         let mut models = core.models.write();
-        records.iter().try_for_each(|record| self.take(record, &mut models))
+        let mut first_new = range.start;
+        for position in range.clone() {
+            if !self.take(&records[position], &mut models)? {
+                core.ledger_queue.push(records, first_new..position);
+                first_new = position + 1;
+            }
+        }
+        core.ledger_queue.push(records, first_new..range.end);
+        drop(models);
+
+        self.pace_ledgers(&records[range])
+    }
+
+    /// Folds records that the event log already has.
+    fn fold_appended(&self, records: Vec<Record>) -> Result<(), Failure> {
+        let core = &self.core;
+        let records = Arc::new(records);
+        let mut models = core.models.write();
+        records.iter().try_for_each(|record| models.fold(record, &*core.storage))?;
+        core.ledger_queue.push(&records, 0..records.len());
+        drop(models);
+
+        self.pace_ledgers(&records)
+    }
+
+    /// Bounds the lag of the ledgers after these records were queued.
+    fn pace_ledgers(&self, records: &[Record]) -> Result<(), Failure> {
+        // The rows of a deleted tenant must be removed by the write that covers its deletion.
+        if records.iter().any(Record::ends_tenant) {
+            self.core.await_ledgers()?;
+        }
+        self.core.limit_ledger_lag()
     }
 
     /// Marks an entry as folded. A snapshot restore has no records.
@@ -242,16 +240,18 @@ impl Runner {
         Ok(())
     }
 
-    fn take(&mut self, record: &Record, models: &mut Models) -> Result<(), Failure> {
+    /// Returns whether the record is new.
+    fn take(&mut self, record: &Record, models: &mut Models) -> Result<bool, Failure> {
         match self.core.log.append(record)? {
             Appended::New => {
                 models.fold(record, &*self.core.storage)?;
-                self.catch_up.close(record.header.tenant, &self.core.log)
+                self.catch_up.close(record.header.tenant, &self.core.log)?;
+                Ok(true)
             }
-            Appended::Known => Ok(()),
+            Appended::Known => Ok(false),
             Appended::Beyond => {
                 self.catch_up.buffer(record);
-                Ok(())
+                Ok(false)
             }
         }
     }
@@ -309,7 +309,7 @@ impl Runner {
         core.models.write().executions.indexes_parameters = Capability::IndexedParameters.is_in(format);
         let (log, mut records) = core.log.flush();
         let models = core.models.write().flush_into(flush, &mut batch);
-        core.models.write().ledgers.flush_into(flush, &mut batch);
+        core.ledgers.write().flush_into(flush, &mut batch);
         if Bug::LostBlocks.is_planted() && *core.synced.borrow() < *core.wanted.borrow() {
             records = None;
         }
@@ -330,7 +330,7 @@ impl Runner {
         self.core.output.flushed();
         self.core.log.flushed(&log);
         self.core.models.write().flushed(&models);
-        self.core.models.write().ledgers.flushed();
+        self.core.ledgers.write().flushed();
         self.unsynced = true;
         self.written = index;
         Ok(())
@@ -372,10 +372,11 @@ impl Runner {
     /// Folds all received entries, then writes and syncs everything.
     async fn finish(&mut self) -> Result<(), Failure> {
         for applied in self.intake.take_all() {
-            self.fold(&applied.copied)?;
-            self.fold(&applied.records)?;
+            self.fold(&applied.copied, 0..applied.copied.len())?;
+            self.fold(&applied.records, 0..applied.records.len())?;
             self.end_entry(&applied)?;
         }
+        self.core.await_ledgers()?;
         self.publish();
         self.write_all(Flush::Everything).await?;
         self.core.storage.sync().await?;

@@ -4,6 +4,7 @@
 //! so that its records are still in the processor's cache.
 
 use std::io;
+use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
@@ -126,15 +127,11 @@ impl Runner {
                     break;
                 }
             };
-            let mut models = core.models.write();
-            for record in &records {
-                models.fold(record, &*core.storage)?;
-            }
+            self.fold_appended(records)?;
         }
 
-        let mut models = core.models.write();
         while let Some(record) = self.catch_up.next_buffered(tenant, &core.log) {
-            self.take(&record, &mut models)?;
+            self.fold(&Arc::new(vec![record]), 0..1)?;
         }
         self.catch_up.close(tenant, &core.log)
     }

@@ -1,33 +1,16 @@
 //! Brings the read models up to the end of the event log before the pipeline takes new records.
 
 use super::super::executions::Flush;
+use super::super::ledgers::Ledgers;
 use super::super::models::Models;
-use super::{FLUSH_NOW, Runner};
+use super::{FLUSH_NOW, FOLD_SLICE_RECORDS, Runner};
 use crate::persistence::failure::Failure;
 use crate::projection::compaction::{CompactionSnapshot, open_executions};
 
-/// Records folded between yields during a rebuild.
-const REBUILD_SLICE_RECORDS: usize = 1_024;
 /// Records that ledgers read before the node serves. After a crash, they rarely lack more.
 const LEDGER_START_RECORDS: usize = 16_384;
-/// Ticks after which a ledger tries a damaged file again.
-const TICKS_TO_RETRY: u64 = 40;
 
 impl Runner {
-    /// Folds some of the records that only ledgers lack.
-    pub(super) fn catch_up_ledgers(&mut self, limit: usize) -> Result<(), Failure> {
-        self.ledgers_due_at = match self.core.catch_up_ledgers(limit) {
-            Ok(is_current) => (!is_current).then_some(self.ticks),
-            // The other models do not need these events, so the node goes on.
-            Err(failure @ Failure::Damaged(_)) => {
-                tracing::warn!(%failure, "the ledger waits for the repair of the event log");
-                Some(self.ticks + TICKS_TO_RETRY)
-            }
-            Err(failure) => return Err(failure),
-        };
-        Ok(())
-    }
-
     /// Folds the stored records, waiting for the repair of any damaged file. Returns `false` if it was
     /// stopped.
     pub(super) async fn recover(&mut self) -> Result<bool, Failure> {
@@ -51,12 +34,27 @@ impl Runner {
                 _ = repaired.changed() => {}
             }
             core.waits_for_repair.send_replace(false);
-            if core.models.read().executions.has_unwritten_copies() {
-                // Stored rows refer to events that the repair has replaced by a compaction snapshot.
-                Models::reset(&*core.storage)?;
-            }
-            *core.models.write() = Models::load(&*core.storage)?;
+            // Stored rows refer to events that the repair has replaced by a compaction snapshot.
+            let has_lost_events = core.models.read().executions.has_unwritten_copies();
+            self.replace_models(|| {
+                if has_lost_events {
+                    Models::reset(&*core.storage)?;
+                }
+                Ok((Models::load(&*core.storage)?, Ledgers::default()))
+            })?;
         }
+    }
+
+    /// Replaces all models. No ledger reads the storage while `load` changes it.
+    fn replace_models(
+        &self,
+        load: impl FnOnce() -> Result<(Models, Ledgers), Failure>,
+    ) -> Result<(), Failure> {
+        let mut models = self.core.models.write();
+        let mut ledgers = self.core.ledgers.write();
+        self.core.ledger_queue.clear();
+        (*models, *ledgers) = load()?;
+        Ok(())
     }
 
     /// Folds the records that the event log has and the models lack: a few after a crash, all after a reset.
@@ -64,9 +62,13 @@ impl Runner {
     async fn fold_stored(&mut self) -> Result<bool, Failure> {
         let core = self.core.clone();
         if !core.models.read().can_resume_from(&core.log) {
-            let empty = Models::reset(&*core.storage)?;
-            *core.models.write() = core.log.compaction_snapshot().map_or(Ok(empty), |snapshot| {
-                Ok::<_, Failure>(CompactionSnapshot::open(&snapshot)?.models)
+            self.replace_models(|| {
+                let empty = Models::reset(&*core.storage)?;
+                let Some(stored) = core.log.compaction_snapshot() else {
+                    return Ok((empty, Ledgers::default()));
+                };
+                let snapshot = CompactionSnapshot::open(&stored)?;
+                Ok((snapshot.models, snapshot.ledgers))
             })?;
         }
         core.models.write().replay_deferred(&core.log, &*core.storage, open_executions)?;
@@ -74,14 +76,17 @@ impl Runner {
         let mut folded = 0;
         for tenant in core.log.heads().into_keys() {
             let from = core.models.read().folded(tenant).sequence + 1;
-            for record in core.log.walk_from(tenant, from) {
-                let record = record?;
-                core.models.write().fold(&record, &*core.storage)?;
-                self.recovered = self.recovered.max(record.header.log_index);
-                folded += 1;
+            let mut stored = core.log.walk_from(tenant, from);
+            loop {
+                let records = stored.by_ref().take(FOLD_SLICE_RECORDS).collect::<Result<Vec<_>, _>>()?;
+                let Some(last) = records.last() else { break };
+                self.recovered = self.recovered.max(last.header.log_index);
+                folded += records.len();
+                self.fold_appended(records)?;
+
                 if core.models.read().unflushed >= FLUSH_NOW {
                     self.write_all(Flush::At(self.ticks)).await?;
-                } else if folded % REBUILD_SLICE_RECORDS == 0 {
+                } else {
                     tokio::task::yield_now().await;
                 }
                 if core.stopping.is_cancelled() {
@@ -89,7 +94,13 @@ impl Runner {
                 }
             }
         }
-        self.catch_up_ledgers(LEDGER_START_RECORDS)?;
+
+        // The follower reads the rest, and waits for the repair of a damaged file that only ledgers need.
+        match core.catch_up_ledgers(LEDGER_START_RECORDS) {
+            Ok(true) => {}
+            Ok(false) | Err(Failure::Damaged(_)) => core.ledger_queue.has_gap.notify_one(),
+            Err(failure) => return Err(failure),
+        }
         if folded > 0 {
             tracing::info!(folded, "caught up the read models from the event log");
         }
