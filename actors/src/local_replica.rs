@@ -3,7 +3,6 @@
 //! The log applies committed entries one at a time. Readers access the state between entries, and subscribers
 //! receive each entry's records in order. No side effects run here.
 
-use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,6 +12,7 @@ use escapement_base::codec::CodecError;
 use escapement_base::limits::GRANTS_PER_COMMAND_MAX;
 use escapement_domain::encoding::capability::{Capability, is_served};
 use escapement_domain::messages::command::{Command, Origin, Request};
+use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
 use escapement_domain::messages::response::CommandResponse;
 use escapement_domain::starts::StartRequest;
@@ -51,6 +51,25 @@ pub fn weight_of(record: &Record) -> usize {
     1 + record.body.len() / 512
 }
 
+#[derive(Debug)]
+struct Subscriber {
+    sender: mpsc::UnboundedSender<Applied>,
+    /// Selects the entries by their events; `None` for all entries.
+    wants: Option<fn(&Event) -> bool>,
+}
+
+impl Subscriber {
+    /// Sends an entry if it is wanted. Returns whether the subscriber still exists.
+    fn offer(&self, applied: &Applied) -> bool {
+        let has_wanted =
+            |wants: fn(&Event) -> bool| applied.records.iter().any(|record| wants(&record.event));
+        if applied.restored || self.wants.is_none_or(has_wanted) {
+            return self.sender.send(applied.clone()).is_ok();
+        }
+        !self.sender.is_closed()
+    }
+}
+
 /// The replicated state on this node.
 #[derive(Debug)]
 pub struct LocalReplica {
@@ -62,7 +81,7 @@ pub struct LocalReplica {
     recorded: AtomicU64,
     /// The [weight](weight_of) of those records.
     weight: AtomicU64,
-    subscribers: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Applied>>>,
+    subscribers: Mutex<Vec<Subscriber>>,
     is_held: AtomicBool,
     /// Every request asks for this, and must not wait for the lock of the state.
     is_outdated: AtomicBool,
@@ -76,7 +95,7 @@ impl Default for LocalReplica {
             restored: AtomicU64::new(0),
             recorded: AtomicU64::new(0),
             weight: AtomicU64::new(0),
-            subscribers: Mutex::new(BTreeMap::new()),
+            subscribers: Mutex::default(),
             is_held: AtomicBool::new(false),
             is_outdated: AtomicBool::new(true),
         }
@@ -246,11 +265,16 @@ impl LocalReplica {
     ) -> (T, mpsc::UnboundedReceiver<Applied>) {
         let (sender, receiver) = mpsc::unbounded_channel();
         let state = self.state.read();
-        let mut subscribers = self.subscribers.lock();
-        let key = subscribers.last_key_value().map_or(0, |(key, _)| key + 1);
-        subscribers.insert(key, sender);
+        self.subscribers.lock().push(Subscriber { sender, wants: None });
         let seen = reader(&state, self.applied());
         (seen, receiver)
+    }
+
+    /// Subscribes to the future entries that have a wanted event, and to restored snapshots.
+    pub fn subscribe_to(&self, wants: fn(&Event) -> bool) -> mpsc::UnboundedReceiver<Applied> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        self.subscribers.lock().push(Subscriber { sender, wants: Some(wants) });
+        receiver
     }
 
     /// Returns a consistent snapshot and its index.
@@ -303,7 +327,7 @@ impl LocalReplica {
         let index = applied.index;
         self.recorded.fetch_add((applied.records.len() + applied.copied.len()) as u64, Ordering::SeqCst);
         self.weight.fetch_add(applied.weight(), Ordering::SeqCst);
-        self.subscribers.lock().retain(|_, subscriber| subscriber.send(applied.clone()).is_ok());
+        self.subscribers.lock().retain(|subscriber| subscriber.offer(&applied));
         self.applied.send_replace(index);
     }
 }
@@ -353,6 +377,23 @@ mod tests {
         let responses = replica.apply(2, &[good]).expect("applied");
         let applied_response = CommandResponse::decode(&responses[0]).expect("a valid response");
         assert!(applied_response.outcome.is_ok(), "{applied_response:?}");
+    }
+
+    #[test]
+    fn a_subscriber_gets_only_the_entries_with_its_events_and_every_restore() {
+        let replica = LocalReplica::default();
+        let mut joins = replica.subscribe_to(|event| matches!(event, Event::WorkerJoined { .. }));
+        let mut losses = replica.subscribe_to(|event| matches!(event, Event::WorkerLost { .. }));
+
+        replica.advance(1);
+        replica.apply(2, &[join()]).expect("applied");
+        replica.replace(3, ClusterState::default());
+
+        let indexes = |entries: &mut mpsc::UnboundedReceiver<Applied>| {
+            Vec::from_iter(std::iter::from_fn(|| Some(entries.try_recv().ok()?.index)))
+        };
+        assert_eq!(indexes(&mut joins), [2, 3]);
+        assert_eq!(indexes(&mut losses), [3]);
     }
 
     #[test]

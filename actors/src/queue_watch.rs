@@ -53,12 +53,10 @@ impl QueueWatch {
         let watch = Self(Arc::default());
         let rows = Arc::downgrade(&watch.0);
         let machine_of_task = Arc::downgrade(replica);
-        let ((), mut applied) = replica.subscribe(|_, _| ());
+        let mut applied = replica.subscribe_to(|_| true);
         crate::concurrency::spawn_local(async move {
-            while let Some(entry) = applied.recv().await {
-                if entry.restored || !entry.records.is_empty() {
-                    let Some(()) = wake_waiters(&rows, &machine_of_task) else { return };
-                }
+            while applied.recv().await.is_some() {
+                let Some(()) = wake_waiters(&rows, &machine_of_task) else { return };
             }
         });
         watch

@@ -82,7 +82,7 @@ pub(super) fn sample_raft_on_scrape(group: Group, metrics: &Metrics) {
 /// leader does, so that a sum over the nodes counts each once. A workflow counts as one execution, and the
 /// attempts are those of its steps.
 pub(super) async fn count_outcomes(replica: Arc<LocalReplica>, metrics: Metrics) {
-    let ((), mut entries) = replica.subscribe(|_, _| ());
+    let mut entries = replica.subscribe_to(|event| outcome(event).is_some() || ended(event).is_some());
     let mut failures = FailureLog::new(Arc::downgrade(&replica), Arc::new(SystemClock));
     drop(replica);
     loop {

@@ -121,12 +121,10 @@ impl<'a> ShardService<'a> {
             concurrency::spawn_local(linking::monitor((*self).clone(), shard));
         }
         let state = self.routing.clone();
-        let ((), mut entries) = self.deps.replica.subscribe(|_, _| ());
+        let mut entries = self.deps.replica.subscribe_to(|event| matches!(event, Event::Shard(..)));
         concurrency::spawn_local(async move {
-            while let Some(applied) = entries.recv().await {
-                if applied.restored || applied.records.iter().any(|it| matches!(it.event, Event::Shard(..))) {
-                    state.moves.send_replace(());
-                }
+            while entries.recv().await.is_some() {
+                state.moves.send_replace(());
             }
         });
     }

@@ -79,7 +79,10 @@ impl<'a> TestResultService<'a> {
         // The same for the executions whose results this node has to copy.
         let uncopied = RefCell::new(BTreeMap::<(TenantId, ExecutionId), Duration>::new());
         let (needs_scan, news) = (Cell::new(true), Notify::new());
-        let ((), mut entries) = service.deps.replica.subscribe(|_, _| ());
+        let mut entries = service
+            .deps
+            .replica
+            .subscribe_to(|event| event.has_test_results() || matches!(event, Event::Shard(..)));
         let listening = async {
             while let Some(applied) = entries.recv().await {
                 let records = || applied.records.iter();
