@@ -310,6 +310,12 @@ impl SchedulingRules {
         self.after.as_deref().filter(|after| !after.is_listed)
     }
 
+    /// Whether the task can have occurrences, by a schedule or through its predecessors. The ledger has these tasks.
+    #[must_use]
+    pub fn can_be_due(&self) -> bool {
+        self.timing != Timing::Unscheduled || self.chained().is_some()
+    }
+
     /// Whether only one host may run its attempts, however long it is silent. A run gives up on the host of its workspace.
     #[must_use]
     pub fn is_bound(&self) -> bool {

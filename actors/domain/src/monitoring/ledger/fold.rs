@@ -275,8 +275,7 @@ impl Fold<'_> {
         created_at: Option<Timestamp>,
         next: Option<Timestamp>,
     ) -> bool {
-        let can_be_due = rules.timing != Timing::Unscheduled || rules.chained().is_some();
-        if !can_be_due && (created_at.is_some() || !self.has_task(task)) {
+        if !rules.can_be_due() && (created_at.is_some() || !self.has_task(task)) {
             created_at.into_iter().for_each(|at| self.rows.put_created(task, at));
             return false;
         }
