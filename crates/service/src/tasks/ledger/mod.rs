@@ -27,6 +27,8 @@ pub const DAYS_MAX: i32 = 1_100;
 pub const TASKS_MAX: usize = 100_000;
 /// The listed occurrences of one query.
 pub const ENTRIES_MAX: usize = 2_000_000;
+/// The tasks of the state that are searched for more than [`TASKS_MAX`] scheduled ones.
+const SEARCHED_TASKS_MAX: usize = 4 * TASKS_MAX;
 /// Tasks that are read between two yields.
 const TASKS_PER_TURN: usize = 16;
 /// How far ahead ends are estimated, and for how many occurrences.
@@ -167,18 +169,36 @@ impl<'a> LedgerService<'a> {
         query: &LedgerQuery,
     ) -> Result<Vec<(TenantId, Vec<TaskId>)>, ServiceError> {
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };
+        let too_many = || {
+            let detail =
+                format!("the tenant has more than {TASKS_MAX} scheduled tasks: choose one by its id");
+            ServiceError::invalid("/task", detail)
+        };
         let mut tasks = match query.task.as_ref().and_then(|task| task.parse().ok()) {
             Some(task) => vec![task],
+            None if self.has_more_scheduled_tasks(tenant, TASKS_MAX) => return Err(too_many()),
             None => Vec::from_iter(self.deps.read_models.ledger_tasks(tenant, None, TASKS_MAX + 1)?),
         };
         if tasks.len() > TASKS_MAX {
-            let detail =
-                format!("the tenant has more than {TASKS_MAX} scheduled tasks: choose one by its id");
-            return Err(ServiceError::invalid("/task", detail));
+            return Err(too_many());
         }
 
         tasks.retain(|task| self.reaches_task(caller, *task));
         Ok(tasks.chunks(TASKS_PER_TURN).map(|batch| (tenant, batch.to_vec())).collect())
+    }
+
+    /// Whether the state shows that a tenant's ledger has more than `limit` tasks. That is far cheaper than listing them from
+    /// the storage. The ledger also has deleted tasks, so `false` proves nothing.
+    fn has_more_scheduled_tasks(self, tenant: TenantId, limit: usize) -> bool {
+        // The copy shares the tasks, and is searched without the lock.
+        let slots = self
+            .deps
+            .replica
+            .read(|state| (state.used(tenant).tasks > limit as u64).then(|| state.tasks().clone()));
+        let Some(slots) = slots else { return false };
+
+        let own = slots.iter().filter(|task| task.tenant == tenant).take(SEARCHED_TASKS_MAX);
+        own.filter(|task| task.rules.can_be_due()).nth(limit).is_some()
     }
 
     /// Reads the ledger of a tenant as this node has it now, without any check of rights. `None` for an unknown tenant.
@@ -197,5 +217,32 @@ impl<'a> LedgerService<'a> {
     #[must_use]
     pub fn reason(self, caller: &Caller, entry: &Entry) -> Option<String> {
         entry.reason(&|task| self.visible_name(caller, task))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_formats::json;
+    use escapement_security::Role;
+
+    use crate::testing::{TestNode, caller};
+
+    #[actix_web::test]
+    async fn only_tasks_that_can_be_due_count_against_the_limit() {
+        let node = TestNode::newest();
+        let ada = caller("ada", "acme", &[Role::Admin]);
+        let tasks = node.service.task_service();
+        let daily = r#"{"type":"cron","expression":"0 2 * * *"}"#;
+        for (name, trigger) in [("a", daily), ("b", r#"{"type":"manual"}"#), ("c", daily)] {
+            let text = format!(
+                r#"{{"name":"{name}","trigger":{trigger},"action":{{"type":"builtin","operation":"noop"}}}}"#
+            );
+            let checked = tasks.check_new(&ada, json::parse(text.as_bytes()).expect("JSON"), "");
+            tasks.create_task(&ada, checked.expect("intact")).await.expect("created");
+        }
+
+        let tenant = node.service.tenant_number("acme").expect("a known tenant");
+        let has_more = |limit| node.service.ledger_service().has_more_scheduled_tasks(tenant, limit);
+        assert_eq!([1, 2, 3].map(has_more), [true, false, false]);
     }
 }
