@@ -179,6 +179,14 @@ impl Request {
         self.timeout(SLOW_RESPONSE_TIMEOUT)
     }
 
+    /// When to repeat the request after a refusal that asks for `wait`, if at all.
+    fn retry_delay(&self, status: StatusCode, wait: Option<Duration>, retries: u32) -> Option<Duration> {
+        if status != StatusCode::SERVICE_UNAVAILABLE || !self.idempotent || retries >= RETRIES_MAX {
+            return None;
+        }
+        Some(wait?.min(RETRY_AFTER_MAX))
+    }
+
     fn url(&self, address: &Url) -> Url {
         let mut url = address.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
@@ -366,17 +374,15 @@ impl Client {
             if status.is_success() {
                 return Ok(body);
             }
-            let busy =
-                status == StatusCode::SERVICE_UNAVAILABLE && request.idempotent && retries < RETRIES_MAX;
             let refused = self.refusal(request, status, &text(&body));
-            let Some(wait) = wait.filter(|_| busy) else {
+            let Some(wait) = request.retry_delay(status, wait, retries) else {
                 // A retry that had no effect says nothing about an earlier try whose outcome is unknown.
                 return Err(unknown_outcome.filter(|_| status.is_server_error()).unwrap_or(refused));
             };
             if request.is_change() && refused.is_outcome_unknown() {
                 unknown_outcome = Some(refused);
             }
-            tokio::time::sleep(wait.min(RETRY_AFTER_MAX)).await;
+            tokio::time::sleep(wait).await;
             retries += 1;
         }
     }
@@ -463,29 +469,54 @@ impl Client {
     /// # Errors
     /// [`Failure`] for anything but a successful response.
     pub async fn begin(&self, request: &Request) -> Result<reqwest::Response, Failure> {
+        self.begin_counting_from(request, RETRIES_MAX).await
+    }
+
+    /// Like [`Client::begin`] for a read, which is retried if the node is busy.
+    ///
+    /// # Errors
+    /// [`Failure`] for anything but a successful response.
+    pub async fn begin_read(&self, request: &Request) -> Result<reqwest::Response, Failure> {
+        debug_assert!(request.is_read);
+        self.begin_counting_from(request, 0).await
+    }
+
+    /// `retries` is the number of retries that count as used on each node.
+    async fn begin_counting_from(
+        &self,
+        request: &Request,
+        retries: u32,
+    ) -> Result<reqwest::Response, Failure> {
         let mut failover = Failover::start(self).await;
         loop {
             let node = failover.node();
-            match node.await_with_status_checks(request, node.receive_head(request)).await {
+            match node.await_with_status_checks(request, node.receive_head(request, retries)).await {
                 Ok(response) => return Ok(response),
                 Err(failure) => failover.advance(request, failure)?,
             }
         }
     }
 
-    async fn receive_head(&self, request: &Request) -> Result<reqwest::Response, Failure> {
-        let opening = self.builder(request)?.send();
-        let Ok(response) = tokio::time::timeout(request.timeout, opening).await else {
-            return Err(self.no_response(request, "timed out".into()));
-        };
-        let response = response.map_err(|error| self.failure(request, &error))?;
-        self.check_release(request, &response).await?;
-        let status = response.status();
-        if status.is_success() {
-            return Ok(response);
+    async fn receive_head(&self, request: &Request, mut retries: u32) -> Result<reqwest::Response, Failure> {
+        loop {
+            let opening = self.builder(request)?.send();
+            let Ok(response) = tokio::time::timeout(request.timeout, opening).await else {
+                return Err(self.no_response(request, "timed out".into()));
+            };
+            let response = response.map_err(|error| self.failure(request, &error))?;
+            self.check_release(request, &response).await?;
+            let status = response.status();
+            if status.is_success() {
+                return Ok(response);
+            }
+
+            let Some(wait) = request.retry_delay(status, retry_after(&response), retries) else {
+                let body = response.bytes().await.map_err(|error| self.failure(request, &error))?;
+                return Err(self.refusal(request, status, &text(&body)));
+            };
+            tokio::time::sleep(wait).await;
+            retries += 1;
         }
-        let body = response.bytes().await.map_err(|error| self.failure(request, &error))?;
-        Err(self.refusal(request, status, &text(&body)))
     }
 
     fn refusal(&self, request: &Request, status: StatusCode, body: &str) -> Failure {
@@ -526,10 +557,14 @@ impl Client {
             let _ = known.learn(&self.address, response.headers());
         }
         let status = response.status();
-        let wait = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let wait = retry_after(&response);
         let body = response.bytes().await.map_err(|error| self.failure(request, &error))?;
-        Ok((status, wait.map(Duration::from_secs), body))
+        Ok((status, wait, body))
     }
+}
+
+fn retry_after(response: &reqwest::Response) -> Option<Duration> {
+    response.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok().map(Duration::from_secs)
 }
 
 fn text(body: &[u8]) -> String {

@@ -14,6 +14,7 @@ pub mod failure;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixtures;
 pub mod format;
+pub mod ledger;
 pub mod members;
 pub mod problem;
 pub mod progress;

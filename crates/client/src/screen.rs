@@ -20,7 +20,7 @@ use crate::terminal::{escaped, guarded};
 use crate::zone::Zone;
 
 /// Placeholder for a missing value.
-const NO_VALUE: &str = "-";
+pub(crate) const NO_VALUE: &str = "-";
 
 /// A command's output destination and format.
 pub struct Screen<'a> {
@@ -101,7 +101,12 @@ impl Screen<'_> {
 
     /// Prints text without adding a line break.
     pub fn text(&mut self, text: &str) -> Result<(), Failure> {
-        self.out.write_all(text.as_bytes())?;
+        self.bytes(text.as_bytes())
+    }
+
+    /// Prints a part of a text. On a terminal, it must not end within a character.
+    pub fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        self.out.write_all(bytes)?;
         Ok(self.out.flush()?)
     }
 

@@ -4,11 +4,15 @@
 //! Tables are narrowed only for a terminal. Does not contain: borders, which get in the way of `grep` and
 //! `awk`.
 
-use std::fmt::{self, Write as _};
+mod long;
+
+use std::fmt;
 use std::sync::OnceLock;
 
 pub use escapement_formats::text::visible;
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
+
+pub(crate) use self::long::LongTable;
 
 /// Maximum characters of free text in a column. `show` and JSON output have the full text.
 const TEXT_CHARS_MAX: usize = 48;
@@ -109,7 +113,7 @@ impl Table {
     fn widths(&self) -> Vec<usize> {
         let widths = self.columns.iter().enumerate().map(|(column, (header, _))| {
             let cells = self.rows.iter().map(|row| &row[column]).chain([header]);
-            cells.map(|cell| cell.width()).max().unwrap_or(0)
+            cells.map(|cell| columns_of(cell)).max().unwrap_or(0)
         });
         widths.collect()
     }
@@ -151,34 +155,44 @@ impl Table {
         }
     }
 
-    fn write(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// The header if it is wanted, and the rows from `first_row` on. All rows count for the widths.
+    fn text(&self, has_header: bool, first_row: usize) -> String {
         let headers: Vec<String> = self.columns.iter().map(|(header, _)| header.clone()).collect();
         let widths = self.widths();
-        for line in std::iter::once(&headers).chain(&self.rows) {
-            let mut text = String::new();
+        let spaces = " ".repeat(widths.iter().copied().max().unwrap_or(0));
+
+        let mut text = String::new();
+        for line in has_header.then_some(&headers).into_iter().chain(&self.rows[first_row..]) {
+            let start = text.len();
             for ((cell, (_, alignment)), width) in line.iter().zip(&self.columns).zip(&widths) {
-                let padding = padding(cell, *width);
+                let padding = &spaces[..width - columns_of(cell)];
                 match alignment {
-                    ColumnAlignment::Left => write!(text, "{cell}{padding}{GAP}")?,
-                    ColumnAlignment::Right => write!(text, "{padding}{cell}{GAP}")?,
+                    ColumnAlignment::Left => text.extend([cell.as_str(), padding, GAP]),
+                    ColumnAlignment::Right => text.extend([padding, cell.as_str(), GAP]),
                 }
             }
-            writeln!(formatter, "{}", text.trim_end())?;
+            text.truncate(start + text[start..].trim_end().len());
+            text.push('\n');
             for below in line[widths.len()..].iter().filter(|cell| !matches!(cell.as_str(), "" | "-")) {
-                writeln!(formatter, "{GAP}{below}")?;
+                text.extend([GAP, below.as_str(), "\n"]);
             }
         }
-        Ok(())
+        text
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match WIDTH.get() {
-            Some(width) => self.clone().fitted(*width).write(formatter),
-            None => self.write(formatter),
-        }
+        formatter.write_str(&match WIDTH.get() {
+            Some(width) => self.clone().fitted(*width).text(true, 0),
+            None => self.text(true, 0),
+        })
     }
+}
+
+/// The terminal columns of a cell, which has no control characters.
+fn columns_of(cell: &str) -> usize {
+    if cell.is_ascii() { cell.len() } else { cell.width() }
 }
 
 /// A key-value list, one property per line.

@@ -2,9 +2,13 @@
 //!
 //! Invariant: both account for every occurrence, including those that are only counted.
 
+use std::iter::once;
+use std::sync::Arc;
+
 use escapement_domain::monitoring::ledger::{Day, TaskDays, Verdict};
 use escapement_formats::csv::{self, Quoting};
 
+use super::document::Document;
 use super::{LedgerItem, LedgerTotals, Selection, is_exception, legend, mark, occurring};
 
 const COLUMNS: [&str; 8] =
@@ -28,11 +32,14 @@ fn escaped(text: &str) -> String {
 
 /// A row of cells that are already escaped.
 fn row(tag: &str, cells: &[&str]) -> String {
-    let cells: Vec<_> = cells.iter().map(|cell| format!("<{tag}>{cell}</{tag}>")).collect();
-    format!("<tr>{}</tr>\n", cells.concat())
+    let mut row = String::from("<tr>");
+    for cell in cells {
+        row.extend(["<", tag, ">", cell, "</", tag, ">"]);
+    }
+    row + "</tr>\n"
 }
 
-impl Selection<'_> {
+impl<'a> Selection<'a> {
     /// A task's listed occurrences with some verdicts, and its counted ones without a time, by date and with their numbers.
     fn rows(&self, task: &TaskDays, is_wanted: fn(Verdict) -> bool) -> Vec<(LedgerItem, u64)> {
         let listed = task.entries.iter().filter(|entry| is_wanted(entry.verdict()));
@@ -60,9 +67,14 @@ impl Selection<'_> {
     }
 
     /// A row for each listed occurrence, and for each date and verdict of the counted ones.
-    pub fn csv(&self) -> String {
-        let mut text = csv::line(&COLUMNS, Quoting::Minimal);
-        for (item, count) in self.view.tasks.iter().flat_map(|task| self.rows(task, |_| true)) {
+    pub fn csv(self: Arc<Self>) -> Document<'a> {
+        let head = csv::line(&COLUMNS, Quoting::Minimal).into_bytes();
+        Document::of(once(head).chain(self.each_task(Self::csv_rows)))
+    }
+
+    fn csv_rows(&self, task: &TaskDays) -> Vec<u8> {
+        let mut text = String::new();
+        for (item, count) in self.rows(task, |_| true) {
             let cells: [String; COLUMNS.len()] = [
                 item.task_id,
                 item.task_name,
@@ -75,11 +87,11 @@ impl Selection<'_> {
             ];
             text += &csv::line(&cells, Quoting::Minimal);
         }
-        text
+        text.into_bytes()
     }
 
     /// The page. `scope` says whose tasks it covers, so that a part cannot pass for the whole.
-    pub fn html(&self, scope: &str, evidence: &Evidence) -> String {
+    pub fn html(self: Arc<Self>, scope: &str, evidence: &Evidence) -> Document<'a> {
         let title = format!("Ledger from {} to {}", self.days.start(), self.days.end());
         let evidence = match evidence {
             Evidence::Checkpoint(document) => format!(
@@ -93,60 +105,62 @@ impl Selection<'_> {
                 format!("<p>This page names no signed checkpoint. {}</p>", escaped(why))
             }
         };
-        format!(
+
+        let head = format!(
             "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><title>{title}</title><style>{STYLE}</style></head>\n\
              <body><h1>{title}</h1>\n<p>{}. As of {}.</p>\n<p><strong>{}</strong></p>\n\
              <h2>Tasks</h2>\n<p>Each mark is the worst verdict of a date: {}. A dot means that nothing was due.</p>\n\
-             <table>\n{}</table>\n<h2>Exceptions</h2>\n{}\n<h2>Evidence</h2>\n{evidence}\n</body></html>\n",
+             <table>\n{}",
             escaped(scope),
             self.view.as_of,
-            LedgerTotals::from(self.view.totals()).summary(),
+            LedgerTotals::from(self.totals).summary(),
             legend(),
-            self.task_rows(),
-            self.exceptions(),
-        )
+            row("th", &["Task", "Days", "Occurrences"]),
+        );
+        let (open, close) = if occurring(self.totals).any(|(verdict, _)| is_exception(verdict)) {
+            let columns = ["Task", "Date", "Scheduled at", "Verdict", "Reason", "Execution"];
+            (format!("<table>\n{}", row("th", &columns)), "</table>")
+        } else {
+            ("<p>None.</p>".to_owned(), "")
+        };
+        let middle = format!("</table>\n<h2>Exceptions</h2>\n{open}");
+        let end = format!("{close}\n<h2>Evidence</h2>\n{evidence}\n</body></html>\n");
+
+        let tasks = once(head.into_bytes()).chain(self.each_task(Self::task_row));
+        let exceptions = once(middle.into_bytes()).chain(self.each_task(Self::exception_rows));
+        Document::of(tasks.chain(exceptions).chain([end.into_bytes()]))
     }
 
-    fn task_rows(&self) -> String {
-        let mut rows = row("th", &["Task", "Days", "Occurrences"]);
-        for task in &self.view.tasks {
-            let days = task.days();
-            let mut marks = String::from("<code class=\"done\">");
-            for day in (self.days.start().0..=self.days.end().0).map(Day) {
-                match days.get(&day).and_then(|counts| counts.worst()) {
-                    Some(verdict) if is_exception(verdict) => {
-                        let name = verdict.name();
-                        marks += &format!(
-                            "<span class=\"{name}\" title=\"{day}: {name}\">{}</span>",
-                            mark(verdict)
-                        );
-                    }
-                    verdict => marks.push(verdict.map_or('.', mark)),
+    fn task_row(&self, task: &TaskDays) -> Vec<u8> {
+        let days = task.days();
+        let mut marks = String::from("<code class=\"done\">");
+        for day in (self.days.start().0..=self.days.end().0).map(Day) {
+            match days.get(&day).and_then(|counts| counts.worst()) {
+                Some(verdict) if is_exception(verdict) => {
+                    let name = verdict.name();
+                    marks +=
+                        &format!("<span class=\"{name}\" title=\"{day}: {name}\">{}</span>", mark(verdict));
                 }
+                verdict => marks.push(verdict.map_or('.', mark)),
             }
-            marks += "</code>";
-
-            let name = escaped(&task.name) + if task.is_deleted { " (deleted)" } else { "" };
-            rows += &row("td", &[&name, &marks, &LedgerTotals::from(task.totals()).summary()]);
         }
-        rows
+        marks += "</code>";
+
+        let name = escaped(&task.name) + if task.is_deleted { " (deleted)" } else { "" };
+        row("td", &[&name, &marks, &LedgerTotals::from(task.totals()).summary()]).into_bytes()
     }
 
-    fn exceptions(&self) -> String {
+    fn exception_rows(&self, task: &TaskDays) -> Vec<u8> {
+        let name = escaped(&task.name);
         let mut rows = String::new();
-        for (item, count) in self.view.tasks.iter().flat_map(|task| self.rows(task, is_exception)) {
+        for (item, count) in self.rows(task, is_exception) {
             let at =
                 if item.scheduled_at.is_empty() { format!("{count} not listed") } else { item.scheduled_at };
             let reason = escaped(&item.reason.unwrap_or_default());
             let execution = item.execution_id.unwrap_or_default();
-            rows +=
-                &row("td", &[&escaped(&item.task_name), &item.date, &at, &item.verdict, &reason, &execution]);
+            rows += &row("td", &[&name, &item.date, &at, &item.verdict, &reason, &execution]);
         }
-        if rows.is_empty() {
-            return "<p>None.</p>".into();
-        }
-        let head = row("th", &["Task", "Date", "Scheduled at", "Verdict", "Reason", "Execution"]);
-        format!("<table>\n{head}{rows}</table>")
+        rows.into_bytes()
     }
 }
 

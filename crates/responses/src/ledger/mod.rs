@@ -1,10 +1,15 @@
 //! The ledger: the verdicts of due occurrences. A node and an offline audit both build their results here.
 
+pub mod document;
 pub mod export;
+pub mod lines;
 pub mod rerun;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use escapement_base::collecting::CollectTree as _;
 use escapement_base::identifier::TaskId;
@@ -18,6 +23,9 @@ use utoipa::ToSchema;
 const DAYS_DEFAULT: i32 = 7;
 /// The largest page. Each page reads the whole range, so it is larger than that of other lists.
 pub const PAGE_MAX: usize = 10_000;
+
+/// The response header with the `problems` of the totals, which an export has in no form for programs.
+pub const PROBLEMS_HEADER: &str = "escapement-problems";
 
 /// The position of an occurrence in the list.
 pub type Position = (Timestamp, TaskId);
@@ -165,6 +173,23 @@ impl LedgerItem {
             deadline: None,
         }
     }
+
+    /// Whether it is still to come, or under way.
+    pub fn is_pending(&self) -> bool {
+        self.verdict == Verdict::Pending.name()
+    }
+}
+
+impl LedgerTask {
+    /// The [mark] of the worst verdict on each of these dates, or a dot if nothing was due.
+    pub fn marks(&self, dates: &[String]) -> String {
+        let mut days = self.days.iter().peekable();
+        let of_date = |date: &String| match days.next_if(|day| day.date == *date) {
+            Some(day) => Verdict::ALL.into_iter().find(|it| it.name() == day.verdict).map_or('*', mark),
+            None => '.',
+        };
+        dates.iter().map(of_date).collect()
+    }
 }
 
 impl From<&TaskDays> for LedgerTask {
@@ -222,17 +247,28 @@ pub fn legend() -> String {
     Verdict::ALL.map(|verdict| format!("{} {}", mark(verdict), verdict.name())).join("  ")
 }
 
+/// Explains a verdict to the reader.
+pub type Reason<'a> = Box<dyn Fn(&Entry) -> Option<String> + Send + Sync + 'a>;
+
 /// The occurrences that a query has selected.
 pub struct Selection<'a> {
-    /// The dates of the query.
-    pub days: RangeInclusive<Day>,
-    /// Its result.
-    pub view: &'a LedgerView,
-    /// Explains a verdict to the reader.
-    pub reason: &'a dyn Fn(&Entry) -> Option<String>,
+    days: RangeInclusive<Day>,
+    view: LedgerView,
+    totals: Counts,
+    reason: Reason<'a>,
 }
 
-impl Selection<'_> {
+impl<'a> Selection<'a> {
+    /// The result of a query for these dates. It is shared by the parts of a [document](document::Document).
+    pub fn new(days: RangeInclusive<Day>, view: LedgerView, reason: Reason<'a>) -> Arc<Self> {
+        Arc::new(Self { days, totals: view.totals(), view, reason })
+    }
+
+    /// The number of failed and missing occurrences that are problems.
+    pub fn problems(&self) -> u64 {
+        self.totals.problems()
+    }
+
     fn item(&self, task: &TaskDays, entry: &Entry) -> LedgerItem {
         let end = self.view.expected_ends.get(&(task.task, entry.at));
         LedgerItem {
@@ -242,33 +278,12 @@ impl Selection<'_> {
         }
     }
 
-    /// A page of the occurrences with some verdicts, without its cursor, and its last position if more follow.
-    pub fn page(
-        &self,
-        verdicts: &[Verdict],
-        after: Option<Position>,
-        limit: usize,
-    ) -> (LedgerPage, Option<Position>) {
-        let position = |(task, entry): &(&TaskDays, &Entry)| (entry.at, task.task);
-        let all = self.view.tasks.iter().flat_map(|task| task.entries.iter().map(move |entry| (task, entry)));
-        let mut listed: Vec<_> =
-            all.filter(|it| verdicts.contains(&it.1.verdict()) && Some(position(it)) > after).collect();
-        let has_more = listed.len() > limit;
-        if has_more {
-            listed.select_nth_unstable_by_key(limit, position);
-            listed.truncate(limit);
-        }
-        listed.sort_unstable_by_key(position);
-
-        let page = LedgerPage {
-            from: self.days.start().to_string(),
-            to: self.days.end().to_string(),
-            as_of: self.view.as_of.to_string(),
-            totals: self.view.totals().into(),
-            tasks: self.view.tasks.iter().filter(|_| after.is_none()).map(LedgerTask::from).collect(),
-            items: listed.iter().map(|(task, entry)| self.item(task, entry)).collect(),
-            next_cursor: None,
-        };
-        (page, listed.last().filter(|_| has_more).map(position))
+    /// Formats the tasks by name, each when the iterator reaches it.
+    fn each_task(
+        self: &Arc<Self>,
+        format: fn(&Self, &TaskDays) -> Vec<u8>,
+    ) -> impl Iterator<Item = Vec<u8>> + Send + use<'a> {
+        let this = self.clone();
+        (0..self.view.tasks.len()).map(move |place| format(&this, &this.view.tasks[place]))
     }
 }

@@ -15589,7 +15589,7 @@ export interface operations {
                 label?: string;
                 /** @description Only `items` with one of these verdicts, such as `failed,missing` */
                 verdict?: string;
-                /** @description `json` (default), `csv` or `html`. The last two are complete, and accept no `verdict`, `limit` or `cursor` */
+                /** @description `json` (default), `jsonl`, `csv` or `html`. The last three cover the whole range, and accept no `limit` or `cursor`. The last two accept no `verdict` */
                 format?: string;
                 /** @description Page size, 1 to 10000 (default 100) */
                 limit?: number;

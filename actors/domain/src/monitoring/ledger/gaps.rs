@@ -93,7 +93,8 @@ impl Reader<'_> {
         row: &TaskRow,
         range: RangeInclusive<Timestamp>,
     ) -> Vec<Stretch> {
-        let Some(first) = row.next.into_iter().chain(row.lent_from).min() else {
+        let first = row.next.into_iter().chain(row.lent_from).min();
+        let Some(first) = first.filter(|first| first <= range.end()) else {
             return self.moved(task, row, &range);
         };
         let all = (!row.calendars.is_empty()).then(|| self.rows.calendars(self.source));

@@ -142,7 +142,8 @@ impl Reader<'_> {
         let range = Day(days.start().0 - margin).start()..=Day(days.end().0 + 1 + 2 * margin).start();
 
         // A moved occurrence keeps its date, however far it has moved.
-        let origins = self.ancestors(task).into_iter().chain([task]).filter_map(|id| self.row(id));
+        let ancestors = if row.after.is_some() { self.ancestors(task) } else { BTreeSet::new() };
+        let origins = ancestors.into_iter().filter_map(|id| self.row(id)).chain([Cow::Borrowed(&*row)]);
         let moved = origins.flat_map(|origin| Vec::from_iter(origin.moved.values().flatten().copied()));
         let beyond: BTreeSet<_> = moved.filter(|to| !range.contains(to)).collect_tree();
         let ranges = beyond.into_iter().map(|to| to..=to).chain([range]);
@@ -159,6 +160,8 @@ impl Reader<'_> {
         }
 
         found.entries.sort_by_key(|entry| entry.at);
+        // A query keeps the entries of all of its tasks.
+        found.entries.shrink_to_fit();
         (!found.entries.is_empty() || !found.counted.is_empty()).then_some(found)
     }
 

@@ -1,19 +1,27 @@
 //! Handlers for the ledger: verdicts, their exports, the health that follows from them, and resolving.
 
-use actix_web::HttpResponse;
+use std::convert::Infallible;
+use std::future::ready;
+
 use actix_web::http::StatusCode;
 use actix_web::http::header::{CONTENT_DISPOSITION, HeaderMap};
+use actix_web::web::Bytes;
+use actix_web::{HttpResponse, HttpResponseBuilder};
 use escapement_base::collecting::SharedSort as _;
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::Timestamp;
 use escapement_domain::monitoring::ledger::{Day, Entry, REASON_BYTES_MAX, Standing, Verdict};
 use escapement_formats::json::{Field, TIMESTAMP_FORMAT, read, request_body, unknown_name_error};
 use escapement_responses::audit::event::Checkpoint;
+use escapement_responses::ledger::document::Document;
 use escapement_responses::ledger::export::{Evidence, scope};
-use escapement_responses::ledger::{LedgerHealth, LedgerItem, LedgerPage, PAGE_MAX, Selection, dates};
+use escapement_responses::ledger::{
+    LedgerHealth, LedgerItem, LedgerPage, PAGE_MAX, PROBLEMS_HEADER, Position, Selection, dates,
+};
 use escapement_security::Permission;
 use escapement_service::tasks::ledger::{DAYS_MAX, LedgerQuery};
-use escapement_service::{Caller, LargeRead, ServiceError};
+use escapement_service::{Caller, LargeRead, Service, ServiceError};
+use futures::{StreamExt as _, stream};
 use utoipa::ToSchema;
 
 use crate::cursor::{Listing, occurrence_position};
@@ -26,11 +34,13 @@ const PAGE_DEFAULT: usize = 100;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Format {
     Json,
+    JsonLines,
     Csv,
     Html,
 }
 
-const FORMATS: [(&str, Format); 3] = [("json", Format::Json), ("csv", Format::Csv), ("html", Format::Html)];
+const FORMATS: [(&str, Format); 4] =
+    [("json", Format::Json), ("jsonl", Format::JsonLines), ("csv", Format::Csv), ("html", Format::Html)];
 
 request_body! {
     /// The closing of a failed or missing occurrence.
@@ -75,7 +85,7 @@ fn filter(text: &str) -> Result<String, String> {
         ("task" = Option<String>, Query, description = "Filter by the name or id of a task, which may have been deleted"),
         ("label" = Option<String>, Query, description = "Filter by label: `team=qa`, or `team` for any value"),
         ("verdict" = Option<String>, Query, description = "Only `items` with one of these verdicts, such as `failed,missing`"),
-        ("format" = Option<String>, Query, description = "`json` (default), `csv` or `html`. The last two are complete, and accept no `verdict`, `limit` or `cursor`"),
+        ("format" = Option<String>, Query, description = "`json` (default), `jsonl`, `csv` or `html`. The last three cover the whole range, and accept no `limit` or `cursor`. The last two accept no `verdict`"),
         ("limit" = Option<u32>, Query, description = "Page size, 1 to 10000 (default 100)"),
         ("cursor" = Option<String>, Query, description = "The `next_cursor` of the previous page"),
         ReadConsistency,
@@ -100,7 +110,8 @@ pub async fn get(call: Call) -> HandlerResult {
         LedgerQuery { days, task: parameters.read("task", filter), label: parameters.read("label", filter) };
     let format = parameters.choice("format", &FORMATS).unwrap_or(Format::Json);
     for name in ["verdict", "limit", "cursor"] {
-        if format != Format::Json && parameters.text(name).is_some() {
+        let is_accepted = format == Format::Json || format == Format::JsonLines && name == "verdict";
+        if !is_accepted && parameters.text(name).is_some() {
             parameters.refuse(name, "an export is always complete");
         }
     }
@@ -119,34 +130,69 @@ pub async fn get(call: Call) -> HandlerResult {
     let service = call.service.clone();
     let reader = caller.clone();
     let render = move || {
-        let reason = |entry: &Entry| service.ledger_service().reason(&reader, entry);
-        let selection = Selection { days: query.days.clone(), view: &view, reason: &reason };
-        if let Some(evidence) = evidence {
-            let mut scope = scope(reader.tenant(), query.task.as_deref(), query.label.as_deref());
-            if !has_everywhere(&reader, Permission::Read) {
-                scope += &format!(", only tasks that {} may read", reader.principal.subject);
-            }
-            return Ok(selection.html(&scope, &evidence));
+        let mut scope = scope(reader.tenant(), query.task.as_deref(), query.label.as_deref());
+        if !has_everywhere(&reader, Permission::Read) {
+            scope += &format!(", only tasks that {} may read", reader.principal.subject);
         }
-        if format == Format::Csv {
-            return Ok(selection.csv());
-        }
-        let (mut page, last) = selection.page(&wanted, after, limit.unwrap_or(PAGE_DEFAULT));
-        page.next_cursor =
-            last.map(|(at, task)| listing.cursor(&[&at.0.to_be_bytes()[..], &task.0.to_be_bytes()].concat()));
-        serde_json::to_string(&page)
+        let reason = move |entry: &Entry| service.ledger_service().reason(&reader, entry);
+        let selection = Selection::new(query.days, view, Box::new(reason));
+        let cursor =
+            |(at, task): Position| listing.cursor(&[&at.0.to_be_bytes()[..], &task.0.to_be_bytes()].concat());
+
+        let problems = selection.problems();
+        let document = match (evidence, format) {
+            (Some(evidence), _) => selection.html(&scope, &evidence),
+            (None, Format::Csv) => selection.csv(),
+            (None, Format::JsonLines) => selection.lines(&wanted),
+            (None, _) => selection.page(&wanted, after, limit.unwrap_or(PAGE_DEFAULT), &cursor),
+        };
+        (problems, document)
     };
-    let body = call.service.compute(&caller, render).await.map_err(unserializable)?;
+    let (problems, document) = call.service.compute(&caller, render).await;
 
     let mut response = HttpResponse::Ok();
+    response.insert_header((PROBLEMS_HEADER, problems));
     match format {
         Format::Json => response.content_type("application/json"),
+        Format::JsonLines => response.content_type("application/jsonl"),
         Format::Csv => {
             response.content_type("text/csv; charset=utf-8").insert_header((CONTENT_DISPOSITION, file))
         }
         Format::Html => response.content_type("text/html; charset=utf-8"),
     };
-    Ok(response.body(body))
+    Ok(respond(response, call.service.clone(), caller, document).await)
+}
+
+/// Formats the next chunk in the pool, and returns it with the rest of the document, if there is any.
+async fn next_chunk(
+    service: &Service,
+    caller: &Caller,
+    mut document: Document<'static>,
+) -> (Bytes, Option<Document<'static>>) {
+    let format = move || {
+        let chunk = Bytes::from(document.next().unwrap_or_default());
+        (chunk, if document.is_finished() { None } else { Some(document) })
+    };
+    service.compute(caller, format).await
+}
+
+/// Sends a document as fast as the client reads it. The stream holds no turn, so a slow client delays nobody.
+async fn respond(
+    mut response: HttpResponseBuilder,
+    service: Service,
+    caller: Caller,
+    document: Document<'static>,
+) -> HttpResponse {
+    let (first, rest) = next_chunk(&service, &caller, document).await;
+    if rest.is_none() {
+        return response.body(first);
+    }
+
+    let rest = stream::unfold((service, caller, rest), |(service, caller, document)| async move {
+        let (chunk, rest) = next_chunk(&service, &caller, document?).await;
+        Some((chunk, (service, caller, rest)))
+    });
+    response.streaming(stream::once(ready(first)).chain(rest).map(Ok::<_, Infallible>))
 }
 
 fn unserializable(error: serde_json::Error) -> Problem {

@@ -7,14 +7,16 @@ use escapement_audit::fires::Range;
 use escapement_base::identifier::TaskId;
 use escapement_client::client::Client;
 use escapement_client::failure::Failure;
+use escapement_client::ledger::parse_line;
 use escapement_client::screen::note;
 use escapement_domain::monitoring::ledger::Verdict;
-use escapement_responses::ledger::{LedgerPage, Selection};
+use escapement_responses::ledger::Selection;
 use escapement_responses::schedules::fires::AuditedFire;
 use escapement_service::tasks::ledger::{DAYS_MAX, LedgerQuery};
 
+use crate::tasks::ledger::dates_around;
+use crate::tasks::ledger::fetching::{each_line, fetch_lines};
 use crate::tasks::ledger::offline::Recomputed;
-use crate::tasks::ledger::{self, dates_around};
 
 #[derive(Debug, Default)]
 pub(crate) struct FireVerdicts {
@@ -32,11 +34,16 @@ impl FireVerdicts {
     /// Asks a node. The reconciliation holds without verdicts, so a failure is only noted.
     pub(crate) async fn fetch(client: &Client, range: Range, task: Option<TaskId>) -> Self {
         let mut found = Self::default();
-        match ledger::fetch(client, &query(range, task), &Verdict::ALL).await {
-            Ok(page) => found.add(page),
+        let fetched =
+            fetch_lines(client, &query(range, task), &Verdict::ALL, &mut |line| found.add(line)).await;
+        match fetched {
+            Ok(()) => {}
             // The ledger of the token's tenant lacks the tasks of others.
             Err(Failure::Refused(problem)) if problem.status == 404 => {}
-            Err(failure) => note(&format!("verdicts are not shown: {failure}")),
+            Err(failure) => {
+                note(&format!("verdicts are not shown: {failure}"));
+                return Self::default();
+            }
         }
         found
     }
@@ -56,8 +63,8 @@ impl FireVerdicts {
             }
             match Recomputed::of_archive(archive, archive.number(tenant)?).and_then(|it| it.view(&query)) {
                 Ok(view) => {
-                    let selection = Selection { days: query.days.clone(), view: &view, reason: &|_| None };
-                    found.add(selection.page(&Verdict::ALL, None, usize::MAX).0);
+                    let selection = Selection::new(query.days.clone(), view, Box::new(|_| None));
+                    each_line(selection.lines(&Verdict::ALL), &mut |line| found.add(line))?;
                 }
                 Err(failure) => note(&format!("verdicts are not shown: {failure}")),
             }
@@ -65,11 +72,15 @@ impl FireVerdicts {
         Ok(found)
     }
 
-    fn add(&mut self, page: LedgerPage) {
-        self.names.extend(page.tasks.into_iter().map(|task| (task.task_id, task.task_name)));
-        for item in page.items {
+    fn add(&mut self, line: &[u8]) -> Result<(), Failure> {
+        let line = parse_line(line)?;
+        if let Some(task) = line.task {
+            self.names.insert(task.task_id, task.task_name);
+        }
+        if let Some(item) = line.item {
             self.verdicts.entry(item.task_id).or_default().insert(item.scheduled_at, item.verdict);
         }
+        Ok(())
     }
 
     /// The name of a fire's task, or its id if the ledger does not have it.

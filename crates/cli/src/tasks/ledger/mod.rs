@@ -2,6 +2,7 @@
 //!
 //! Does not contain: verdicts, which come from the domain's ledger.
 
+pub(crate) mod fetching;
 pub(crate) mod offline;
 pub(crate) mod records;
 pub mod resolve;
@@ -12,18 +13,20 @@ use std::path::PathBuf;
 
 use clap::Args;
 use escapement_base::timestamp::Timestamp;
-use escapement_client::client::{Client, Request};
+use escapement_client::client::Client;
 use escapement_client::connection::{ConnectionOptions, Output};
 use escapement_client::failure::Failure;
+use escapement_client::ledger::LedgerPrinter;
 use escapement_client::screen::Screen;
 use escapement_client::zone::Zone;
 use escapement_client::{system, with_node};
 use escapement_domain::monitoring::ledger::{Day, Entry, Verdict};
 use escapement_responses::ledger::export::{Evidence, scope};
-use escapement_responses::ledger::{LedgerPage, PAGE_MAX, Selection, dates};
+use escapement_responses::ledger::{Selection, dates};
 use escapement_schedule::{BusinessClock, local_time};
 use escapement_service::tasks::ledger::{DAYS_MAX, LedgerQuery};
 
+use self::fetching::{each_line, fetch_lines, print_export};
 use self::offline::Recomputed;
 use crate::context::completion::task_names;
 use crate::context::data_source::DataSource;
@@ -104,42 +107,9 @@ pub(crate) fn dates_around(from: Timestamp, to: Timestamp) -> RangeInclusive<Day
     Day((Day::in_utc(from).0 - 2).max(0))..=Day(Day::in_utc(to).0 + 1)
 }
 
-fn request(query: &LedgerQuery) -> Request {
-    Request::get(["api", "ledger"])
-        .slow()
-        .query("from", Some(query.days.start()))
-        .query("to", Some(query.days.end()))
-        .query("task", query.task.as_ref())
-        .query("label", query.label.as_ref())
-}
-
-/// Fetches all occurrences with some verdicts, as one page.
-pub(crate) async fn fetch(
-    client: &Client,
-    query: &LedgerQuery,
-    verdicts: &[Verdict],
-) -> Result<LedgerPage, Failure> {
-    let names = Vec::from_iter(verdicts.iter().map(|verdict| verdict.name())).join(",");
-    let request = request(query).query("verdict", Some(names)).query("limit", Some(PAGE_MAX));
-    let mut whole: LedgerPage = client.fetch(&request).await?;
-    while let Some(cursor) = whole.next_cursor.take() {
-        let page: LedgerPage = client.fetch(&request.clone().query("cursor", Some(cursor))).await?;
-        whole.next_cursor = page.next_cursor.filter(|_| !page.items.is_empty());
-        whole.items.extend(page.items);
-    }
-    Ok(whole)
-}
-
 /// The verdicts whose occurrences are printed one by one.
 fn listed_verdicts(output: Output) -> Vec<Verdict> {
     Verdict::ALL.into_iter().filter(|verdict| output == Output::Json || *verdict != Verdict::Done).collect()
-}
-
-fn show(page: &LedgerPage, query: &LedgerQuery, screen: &mut Screen<'_>) -> Result<(), Failure> {
-    match screen.output {
-        Output::Json => screen.line(&serde_json::to_string(page).map_err(Failure::stopped)?),
-        Output::Table => screen.formatted(&view::tables(page, &query.days)),
-    }
 }
 
 impl LedgerCommand {
@@ -181,16 +151,14 @@ impl LedgerCommand {
     async fn show_fetched(&self, client: &Client, screen: &mut Screen<'_>) -> Result<u64, Failure> {
         let ends = Vec::from_iter(self.from.into_iter().chain(self.to));
         let query = self.query(system::now(), clock_for(&ends, self.task.as_deref(), client).await?)?;
-        let page = if self.csv || self.html {
-            let export = request(&query).query("format", Some(if self.csv { "csv" } else { "html" }));
-            screen.text(&client.execute(&export).await?.body)?;
-            client.fetch(&request(&query).query("limit", Some(1))).await?
-        } else {
-            let page = fetch(client, &query, &listed_verdicts(screen.output)).await?;
-            show(&page, &query, screen)?;
-            page
-        };
-        Ok(page.totals.problems)
+        if self.csv || self.html {
+            return print_export(client, &query, if self.csv { "csv" } else { "html" }, screen).await;
+        }
+
+        let verdicts = listed_verdicts(screen.output);
+        let mut printer = LedgerPrinter::new(&query.days);
+        fetch_lines(client, &query, &verdicts, &mut |line| printer.line(line, screen)).await?;
+        printer.finish(screen)
     }
 
     /// Prints a ledger that was computed here, and returns the number of its problems.
@@ -200,9 +168,10 @@ impl LedgerCommand {
         let gap = ledger.gap(&query);
 
         let reason = |entry: &Entry| ledger.reason(entry);
-        let selection = Selection { days: query.days.clone(), view: &view, reason: &reason };
+        let selection = Selection::new(query.days.clone(), view, Box::new(reason));
+        let problems = selection.problems();
         if self.csv {
-            screen.text(&selection.csv())?;
+            selection.csv().try_for_each(|chunk| screen.bytes(&chunk))?;
         } else if self.html {
             let mut scope = scope(&ledger.tenant, query.task.as_deref(), query.label.as_deref());
             scope.extend(gap.as_ref().map(|gap| format!("; {gap}")));
@@ -211,15 +180,18 @@ impl LedgerCommand {
                 "It was computed from the events up to number {}, whose hash is {}.",
                 head.sequence, head.hash
             );
-            screen.text(&selection.html(&scope, &Evidence::Unsigned(source)))?;
+            selection.html(&scope, &Evidence::Unsigned(source)).try_for_each(|chunk| screen.bytes(&chunk))?;
         } else {
-            show(&selection.page(&listed_verdicts(screen.output), None, usize::MAX).0, &query, screen)?;
+            let lines = selection.lines(&listed_verdicts(screen.output));
+            let mut printer = LedgerPrinter::new(&query.days);
+            each_line(lines, &mut |line| printer.line(line, screen))?;
+            printer.finish(screen)?;
         }
 
         if let Some(gap) = gap {
             return Err(Failure::stopped(format!("the ledger is incomplete: {gap}"))
                 .advise("choose a later --from, or ask a running node without --recompute"));
         }
-        Ok(view.totals().problems())
+        Ok(problems)
     }
 }

@@ -15,7 +15,8 @@ use escapement_responses::ledger::{LedgerItem, LedgerPage};
 use escapement_service::tasks::ledger::LedgerQuery;
 use serde_json::json;
 
-use super::{ConnectionOptions, clock_for, dates_around, fetch, with_node};
+use super::fetching::fetch;
+use super::{ConnectionOptions, clock_for, dates_around, with_node};
 use crate::context::completion::task_names;
 use crate::context::date_range::{RangeEnd, parse_date, parse_range_end};
 use crate::context::phrases::occurrences;
