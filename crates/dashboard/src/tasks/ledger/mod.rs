@@ -2,8 +2,6 @@
 
 pub(crate) mod grid;
 
-use std::cmp::Reverse;
-
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue};
 use actix_web::web::Form;
 use askama::Template;
@@ -18,7 +16,7 @@ use escapement_schedule::trigger::Trigger;
 use escapement_service::tasks::ledger::{LedgerQuery, LedgerView};
 use escapement_service::tasks::schedules::occurrence_input::BackfillRange;
 use escapement_service::tasks::view::TaskView;
-use escapement_service::{Consistency, ServiceError};
+use escapement_service::{Consistency, LargeRead, ServiceError};
 use serde::Deserialize;
 
 use self::grid::{COLUMNS_MAX, GridRow, LedgerGrid, icon, today};
@@ -120,6 +118,8 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
     let starts =
         LISTS.map(|(_, name, _)| parameters.number(name, 0..=u64::from(u32::MAX)).unwrap_or(0) as usize);
     parameters.finish()?;
+
+    let _turn = visitor.call.service.take_turn(&visitor.caller, LargeRead::Report).await;
     let mut view = match visitor.call.service.ledger_service().ledger(&visitor.caller, &query).await {
         Err(error @ ServiceError::NoTaskNamed { .. }) => {
             return Err(Problem::from(error).at_pointer("?task").into());
@@ -135,7 +135,7 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
     let rows = grid_rows(&visitor, &query, view.tasks.get(start..).unwrap_or_default()).await?;
     let mut lists = Vec::new();
     for (list, start) in LISTS.into_iter().zip(starts) {
-        lists.push(OccurrenceList::of(&visitor, &view, list, start).await?);
+        lists.push(OccurrenceList::of(&visitor, &view, &totals, list, start).await?);
     }
 
     let suffix = query_string(&query);
@@ -230,22 +230,15 @@ impl OccurrenceList {
     async fn of(
         visitor: &Visitor,
         view: &LedgerView,
+        totals: &Counts,
         (title, parameter, verdicts): (&'static str, &'static str, &[Verdict]),
         start: usize,
     ) -> Result<Self, PageError> {
-        let all = view.tasks.iter().flat_map(|task| task.entries.iter().map(move |entry| (task, entry)));
-        let end_of = |task: &TaskDays, entry: &Entry| view.expected_ends.get(&(task.task, entry.at)).copied();
-        let is_listed =
-            |task, entry: &Entry| entry.verdict() != Verdict::Pending || end_of(task, entry).is_some();
-        let mut found: Vec<_> = all
-            .filter(|(task, entry)| verdicts.contains(&entry.verdict()) && is_listed(task, entry))
-            .collect();
-        found.shared_sort_by_key(|(_, entry)| Reverse(entry.at));
-
+        let (found, listed) = view.newest(verdicts, start..start + ROWS_MAX);
         let mut rows = Vec::new();
-        for (task, entry) in found.iter().skip(start).take(ROWS_MAX) {
+        for (task, entry) in found {
             let mut row = OccurrenceRow::of(visitor, task, entry).await?;
-            if let Some(end) = end_of(task, entry) {
+            if let Some(&end) = view.expected_ends.get(&(task.task, entry.at)) {
                 let deadline = entry.deadline().map(|due| {
                     format!(", {} its deadline {due}", if end > due { "after" } else { "before" })
                 });
@@ -255,12 +248,11 @@ impl OccurrenceList {
             }
             rows.push(row);
         }
-        let totals = view.totals();
         let count = match verdicts {
-            [Verdict::Pending] => grouped(found.len() as u64),
+            [Verdict::Pending] => grouped(listed as u64),
             _ => grouped(verdicts.iter().map(|verdict| totals.of(*verdict)).sum::<u64>()),
         };
-        Ok(Self { title, count, rows, older: None, parameter, start, listed: found.len() })
+        Ok(Self { title, count, rows, older: None, parameter, start, listed })
     }
 
     fn cut(&self, limit: usize, query: &str) -> Self {

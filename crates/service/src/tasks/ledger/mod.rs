@@ -4,8 +4,9 @@ pub(crate) mod closures;
 mod health;
 mod resolving;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use escapement_base::collecting::CollectTree as _;
@@ -84,6 +85,34 @@ impl LedgerView {
         let mut totals = Counts::default();
         self.tasks.iter().for_each(|task| totals.merge(&task.totals()));
         totals
+    }
+
+    /// A part of the listed occurrences with some verdicts, newest first, and the number of all of them. A pending one counts
+    /// only if it has an expected end.
+    #[must_use]
+    pub fn newest(&self, verdicts: &[Verdict], part: Range<usize>) -> (Vec<(&TaskDays, &Entry)>, usize) {
+        let mut found = Vec::new();
+        for (place, task) in self.tasks.iter().enumerate() {
+            let is_listed = |entry: &&Entry| {
+                let verdict = entry.verdict();
+                verdicts.contains(&verdict)
+                    && (verdict != Verdict::Pending
+                        || self.expected_ends.contains_key(&(task.task, entry.at)))
+            };
+            found.extend(task.entries.iter().filter(is_listed).map(|entry| (place, entry)));
+        }
+
+        let count = found.len();
+        let order = |(place, entry): &(usize, &Entry)| (Reverse(entry.at), *place);
+        if part.end < count {
+            found.select_nth_unstable_by_key(part.end, order);
+            found.truncate(part.end);
+        }
+        found.sort_unstable_by_key(order);
+        (
+            found.into_iter().skip(part.start).map(|(place, entry)| (&self.tasks[place], entry)).collect(),
+            count,
+        )
     }
 }
 
@@ -222,10 +251,35 @@ impl<'a> LedgerService<'a> {
 
 #[cfg(test)]
 mod tests {
+    use escapement_base::identifier::ExecutionId;
+    use escapement_domain::executions::state::Status;
     use escapement_formats::json;
     use escapement_security::Role;
 
+    use super::*;
     use crate::testing::{TestNode, caller};
+
+    #[test]
+    fn the_newest_occurrences_come_first_and_ties_keep_the_order_of_their_tasks() {
+        let failure = |at| Entry::of_run(ExecutionId(1), Timestamp(at), Status::Failed, None);
+        let task = |id| TaskDays {
+            task: TaskId(id),
+            name: "".into(),
+            labels: Vec::new(),
+            is_deleted: false,
+            entries: [1, 2, 3].map(failure).into(),
+            counted: BTreeMap::new(),
+        };
+        let view = LedgerView { tasks: vec![task(9), task(8)], ..LedgerView::default() };
+        let newest = |verdict, part| {
+            let (found, count) = view.newest(&[verdict], part);
+            (Vec::from_iter(found.iter().map(|(task, entry)| (entry.at.0, task.task.0))), count)
+        };
+
+        assert_eq!(newest(Verdict::Failed, 1..4), (vec![(3, 8), (2, 9), (2, 8)], 6));
+        assert_eq!(newest(Verdict::Failed, 5..50), (vec![(1, 8)], 6));
+        assert_eq!(newest(Verdict::Missing, 0..50), (vec![], 0));
+    }
 
     #[actix_web::test]
     async fn only_tasks_that_can_be_due_count_against_the_limit() {
