@@ -57,6 +57,8 @@ pub struct Shell<'a> {
     /// It has the lines of the original.
     text: Cow<'a, str>,
     tree: Tree,
+    /// Whether the repairs have left a command that continues beyond its line.
+    has_missed_ends: bool,
 }
 
 impl<'a> Shell<'a> {
@@ -68,9 +70,10 @@ impl<'a> Shell<'a> {
     /// As [`Shell::parse`], with a budget that several texts share.
     pub fn parse_within(text: &'a str, budget: &ParseBudget) -> Option<Self> {
         let mut shell = Self::parse_once(text.into(), budget)?;
-        for _ in 0..REPAIRS_MAX {
+        for repairs in 0..=REPAIRS_MAX {
             let ends = shell.missed_ends();
-            if ends.is_empty() {
+            shell.has_missed_ends = !ends.is_empty();
+            if ends.is_empty() || repairs == REPAIRS_MAX {
                 break;
             }
             let starts = [0].into_iter().chain(ends.iter().copied());
@@ -105,17 +108,27 @@ impl<'a> Shell<'a> {
             Some(ParseOptions::new().progress_callback(&mut report)),
         )?;
 
-        let mut level = vec![tree.root_node()];
-        for _ in 0..DEPTH_MAX {
-            level = level.into_iter().flat_map(children).collect();
+        // A tree cannot be deeper than it has nodes.
+        let mut is_shallow = true;
+        if tree.root_node().descendant_count() > DEPTH_MAX {
+            visit(tree.root_node(), &mut |_, depth| {
+                is_shallow &= depth < DEPTH_MAX;
+                is_shallow
+            });
         }
-        level.is_empty().then_some(Self { text, tree })
+        is_shallow.then_some(Self { text, tree, has_missed_ends: false })
     }
 
     /// The bytes at which a command ends with its line, but the parser has continued it, as it can after a pipeline of three.
     fn missed_ends(&self) -> BTreeSet<usize> {
         let mut ends = BTreeSet::new();
+        if !self.text.trim_end().contains('\n') {
+            return ends;
+        }
+
         let nodes = descendants(self.root(), &[]).into_iter();
+        // Only a command that spans lines can have missed an end.
+        let nodes = nodes.filter(|node| node.start_position().row != node.end_position().row);
         for command in nodes.filter(|node| matches!(node.kind(), "command" | "variable_assignment")) {
             let mut parts = children(command);
             parts.retain(|part| part.kind() != "comment");
@@ -137,7 +150,7 @@ impl<'a> Shell<'a> {
         let is_keyword =
             |node: &Node<'_>| node.kind() == "command_name" && KEYWORDS.contains(&self.text(*node));
         !self.root().has_error()
-            && self.missed_ends().is_empty()
+            && !self.has_missed_ends
             && !descendants(self.root(), &[]).iter().any(is_keyword)
     }
 
@@ -192,20 +205,40 @@ fn unescaped(text: &str) -> String {
 
 /// The children of a node, with its operators and keywords.
 pub fn children(node: Node<'_>) -> Vec<Node<'_>> {
+    // A cursor allocates, and most nodes are leaves.
+    if node.child_count() == 0 {
+        return Vec::new();
+    }
     node.children(&mut node.walk()).collect()
 }
 
 /// A node and all below it, in order. Nodes of the `opaque` kinds are listed without their content.
 pub fn descendants<'t>(node: Node<'t>, opaque: &[&str]) -> Vec<Node<'t>> {
-    let mut found = Vec::new();
-    let mut pending = vec![node];
-    while let Some(node) = pending.pop() {
+    let mut found = Vec::with_capacity(node.descendant_count());
+    visit(node, &mut |node, _| {
         found.push(node);
-        if !opaque.contains(&node.kind()) {
-            pending.extend(children(node).into_iter().rev());
+        opaque.is_empty() || !opaque.contains(&node.kind())
+    });
+    found
+}
+
+/// Calls `enter` for a node and all below it, in order, with their depths. It returns whether to visit the children.
+fn visit<'t>(node: Node<'t>, enter: &mut dyn FnMut(Node<'t>, usize) -> bool) {
+    let mut cursor = node.walk();
+    let mut depth = 0;
+    loop {
+        if enter(cursor.node(), depth) && cursor.goto_first_child() {
+            depth += 1;
+            continue;
+        }
+        while depth > 0 && !cursor.goto_next_sibling() {
+            cursor.goto_parent();
+            depth -= 1;
+        }
+        if depth == 0 {
+            return;
         }
     }
-    found
 }
 
 /// Quotes text for a POSIX shell, unless it needs no quotes.
