@@ -46,6 +46,7 @@ const ENDPOINTS: &[EndpointAccess] = &[
     ("POST", "/api/scheduled-tasks", "editor", 201, TASK),
     ("POST", "/api/scheduled-tasks/bulk", "editor", 200, TASKS),
     ("POST", "/api/scheduled-tasks/apply", "editor", 200, r#"{"tasks": []}"#),
+    ("POST", "/api/scheduled-tasks/plan", "editor", 200, r#"{"tasks": []}"#),
     ("GET", "/api/scheduled-tasks/upcoming", "viewer", 200, ""),
     ("GET", "/api/scheduled-tasks/by-name/{name}", "viewer", 404, ""),
     ("PUT", "/api/scheduled-tasks/by-name/{name}", "editor", 422, TASK),

@@ -51,18 +51,34 @@ pub fn fit_into_one(items: &[(Arc<str>, TaskChangeRequest)]) -> Result<(), Rejec
     if items.len() > CHANGES_PER_COMMAND_MAX {
         return Err(too_many("changes in one step", CHANGES_PER_COMMAND_MAX));
     }
-    let bytes = items.iter().map(|(place, requested)| {
-        let lineage = if let TaskChangeRequest::Restore { lineage, .. } = requested {
-            codec::encode(lineage).len()
-        } else {
-            0
-        };
-        place.len() + lineage + requested.definition().map_or(DRAFT_BYTES, bytes_of)
-    });
-    if bytes.sum::<usize>() > PART_BYTES_MAX {
+    if items.iter().map(bytes_of_change).sum::<usize>() > PART_BYTES_MAX {
         return Err(too_many("bytes of changes in one step", PART_BYTES_MAX));
     }
     Ok(())
+}
+
+/// How many of the first changes fit in one command. Each fits in one of its own.
+#[must_use]
+pub fn count_fitting(items: &[(Arc<str>, TaskChangeRequest)]) -> usize {
+    let mut filled = 0;
+    let mut count = 0;
+    for item in items.iter().take(CHANGES_PER_COMMAND_MAX) {
+        filled += bytes_of_change(item);
+        if filled > PART_BYTES_MAX && count > 0 {
+            break;
+        }
+        count += 1;
+    }
+    count
+}
+
+fn bytes_of_change((place, requested): &(Arc<str>, TaskChangeRequest)) -> usize {
+    let lineage = if let TaskChangeRequest::Restore { lineage, .. } = requested {
+        codec::encode(lineage).len()
+    } else {
+        0
+    };
+    place.len() + lineage + requested.definition().map_or(DRAFT_BYTES, bytes_of)
 }
 
 fn bytes_of(definition: &Definition) -> usize {

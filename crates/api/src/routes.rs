@@ -75,6 +75,7 @@ pub static OPERATIONS: &[Entry] = &[
     operation!(tasks::create, token(CreateTasks, Tasks)),
     operation!(bulk::create, token(CreateTasks, Tasks), batch::BODY_BYTES_MAX),
     operation!(apply::apply, token(CreateTasks, Tasks), batch::BODY_BYTES_MAX),
+    operation!(apply::plan, token(CreateTasks, Tasks), batch::BODY_BYTES_MAX),
     operation!(tasks::upcoming, token(Read, Closed)),
     operation!(by_name::get, token(Read, Tasks)),
     operation!(by_name::put, token(CreateTasks, Tasks)),

@@ -29,6 +29,8 @@ pub struct Problem {
     pub correlation_id: String,
     /// The invalid fields of the request.
     pub errors: Vec<FieldError>,
+    /// How many changes an apply in several steps had made.
+    pub applied: u32,
     /// The response's HTTP status.
     #[serde(skip)]
     pub status: u16,

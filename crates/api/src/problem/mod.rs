@@ -45,6 +45,7 @@ pub struct Problem {
     pub retry_after: Option<u64>,
     allow: Option<Box<HeaderValue>>,
     execution: Option<Box<ExecutionId>>,
+    applied: u32,
 }
 
 /// Problem details (RFC 9457).
@@ -76,6 +77,10 @@ pub(crate) struct ProblemBody<'a> {
     /// `start_skipped`: the execution that records the skip.
     #[serde(skip_serializing_if = "Option::is_none")]
     execution_id: Option<String>,
+    /// For an apply with `split`: how many changes were made before the error, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    applied: Option<u32>,
 }
 
 impl Problem {
@@ -91,6 +96,7 @@ impl Problem {
             retry_after: None,
             allow: None,
             execution: None,
+            applied: 0,
         }
     }
 
@@ -290,9 +296,13 @@ impl Problem {
         self
     }
 
-    /// Builds the response for the request with this correlation id.
-    pub fn respond(&self, correlation_id: &str) -> HttpResponse {
-        let body = ProblemBody {
+    /// Adds the number of changes that were made before the error.
+    pub(crate) fn after_changes(self, applied: u32) -> Self {
+        Self { applied, ..self }
+    }
+
+    pub(crate) fn body<'a>(&'a self, correlation_id: &'a str) -> ProblemBody<'a> {
+        ProblemBody {
             kind: format!("urn:escapement:problem:{}", self.code),
             title: self.title,
             status: self.status.as_u16(),
@@ -302,7 +312,13 @@ impl Problem {
             correlation_id,
             errors: &self.errors,
             execution_id: self.execution.as_ref().map(ToString::to_string),
-        };
+            applied: (self.applied > 0).then_some(self.applied),
+        }
+    }
+
+    /// Builds the response for the request with this correlation id.
+    pub fn respond(&self, correlation_id: &str) -> HttpResponse {
+        let body = self.body(correlation_id);
         let mut response = HttpResponse::build(self.status);
         response.insert_header((CONTENT_TYPE, PROBLEM_JSON));
         if let Some(seconds) = self.retry_after {

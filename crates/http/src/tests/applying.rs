@@ -48,6 +48,57 @@ async fn changes_are_applied_in_dependency_order() {
 }
 
 #[actix_web::test]
+async fn split_changes_are_checked_together_and_made_in_dependency_order() {
+    let api = Api::start();
+    let mut tasks = vec![after("last", &["t599"])];
+    tasks.extend((0..600).map(|number| manual(&format!("t{number}"))));
+    apply(&api, json!(tasks)).await.problem(422, "limit_reached");
+
+    let invalid = json!({ "tasks": ([&tasks[..], &[after("orphan", &["none"])]].concat()), "split": true });
+    assert_eq!(api.post(APPLY, &invalid).await.problem(422, "invalid"), ["/tasks/601/trigger/tasks/0"]);
+    assert!(names(&api).await.is_empty());
+
+    let split = json!({ "tasks": tasks, "split": true });
+    assert_eq!(api.post(DRY, &split).await.problem(422, "invalid"), ["/split"]);
+    let created = api.post(APPLY, &split).await.expect(200)["created"].take();
+    assert_eq!(created.as_array().map(Vec::len), Some(601));
+    assert_eq!(api.post(APPLY, &split).await.expect(200)["created"], json!([]));
+
+    api.post(APPLY, &json!({ "delete": created, "split": true })).await.expect(200);
+    assert!(names(&api).await.is_empty());
+}
+
+#[actix_web::test]
+async fn a_step_that_fails_leaves_the_earlier_steps_and_counts_their_changes() {
+    let api = Api::start();
+    let mut tasks = Vec::from_iter((0..512).map(|number| manual(&format!("t{number}"))));
+    tasks.push(with(interval("late", "1h"), json!({ "calendars": ["none"] })));
+    let refused = api.post(APPLY, &json!({ "tasks": tasks, "split": true })).await;
+    assert_eq!(refused.problem(422, "invalid"), ["/tasks/512/calendars/0"]);
+    assert_eq!(refused.expect(422)["applied"], 512);
+    named(&api, "t511").await;
+}
+
+#[actix_web::test]
+async fn each_of_several_tasks_gets_its_own_plan_or_problem() {
+    let api = Api::start();
+    apply(&api, json!([manual("same"), manual("other")])).await.expect(200);
+    let other = with(manual("other"), json!({ "description": "new" }));
+    let tasks = json!([manual("new"), after("orphan", &["none"]), manual("same"), other]);
+    let plans =
+        api.post("/api/scheduled-tasks/plan", &json!({ "tasks": tasks })).await.expect(200)["plans"].take();
+
+    assert_eq!(
+        [&plans[0]["change"], &plans[2]["change"], &plans[3]["change"]],
+        ["create", "none", "replace"]
+    );
+    assert_eq!(plans[1]["problem"]["errors"][0]["pointer"], "/trigger/tasks/0");
+    assert_eq!(plans[2]["id"], named(&api, "same").await["id"]);
+    assert_eq!(plans[3]["fields"], json!([{ "field": "description", "before": "", "after": "new" }]));
+    assert_eq!(names(&api).await, ["same", "other"]);
+}
+
+#[actix_web::test]
 async fn a_relative_time_can_be_created_but_not_applied() {
     let api = Api::start();
     let task = with(manual("migrate"), json!({ "trigger": { "type": "once", "at": "in 5m" } }));

@@ -125,7 +125,7 @@ pub(super) const EXPECTED: &[(Reads, &str, Needs, &str)] = &[
         Bearer,
         "tasks.create",
         AnyLabel,
-        "create_task create_tasks apply_tasks put_task_by_name plan_task_by_name",
+        "create_task create_tasks apply_tasks plan_tasks put_task_by_name plan_task_by_name",
     ),
     (Bearer, CHANGE, AnyLabel, "delete_task_by_name"),
     (Bearer, CHANGE, LabelOfTask, "update_task roll_back_task delete_task"),

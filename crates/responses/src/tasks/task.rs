@@ -205,14 +205,20 @@ impl From<LoanView> for TaskLoan {
     }
 }
 
+impl From<PlannedChange> for ChangeKind {
+    fn from(change: PlannedChange) -> Self {
+        match change {
+            PlannedChange::Create => Self::Create,
+            PlannedChange::Replace => Self::Replace,
+            PlannedChange::None => Self::None,
+        }
+    }
+}
+
 impl From<PlannedTask> for TaskPlan {
     fn from(plan: PlannedTask) -> Self {
         Self {
-            change: match plan.change {
-                PlannedChange::Create => ChangeKind::Create.into(),
-                PlannedChange::Replace => ChangeKind::Replace.into(),
-                PlannedChange::None => ChangeKind::None.into(),
-            },
+            change: ChangeKind::from(plan.change).into(),
             task: TaskDefinition::of(plan.definition, plan.state),
             warnings: plan.warnings,
         }

@@ -1,8 +1,9 @@
-//! Declarative apply: creates or replaces tasks by name and deletes others, atomically in one command.
+//! Declarative apply: creates or replaces tasks by name and deletes others, atomically in one command, or on request
+//! in as many commands as they need.
 //!
 //! The changes are planned against this node's state. The state machine rejects a plan if one of its tasks or
 //! names has changed since, and it is then planned again. So a name has one task even under concurrent
-//! deployments. Does not contain: changes that do not fit into one command.
+//! deployments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,11 +24,12 @@ use escapement_task_files::tasks::{
     RequestedState, TaskDefinition, TaskNames, predecessor_names, relative_time_error, written_name,
     written_predecessors,
 };
+use futures::future::join_all;
 use utoipa::ToSchema;
 
 use super::apply_order::predecessors_first;
 use super::batch::{TaskChangeError, change_result};
-use super::by_name::already_matches;
+use super::by_name::{CHECKED_TOGETHER_MAX, already_matches};
 use super::successors::{EarlierTasks, OtherTasks};
 use super::{Occasion, TaskService};
 use crate::context::caller::Caller;
@@ -40,7 +42,7 @@ const ERRORS_MAX: usize = 1_000;
 
 request_body! {
     /// The desired state of tasks. At most 512 may differ from the current state, with 240 KiB of definitions
-    /// in total.
+    /// in total, unless `split` is set.
     #[derive(Debug, ToSchema)]
     pub struct TaskChanges<'a>("a set of changes") {
         /// Tasks to create or replace by name, in any order. They may depend on each other.
@@ -50,6 +52,10 @@ request_body! {
         /// Delete a task even if it has pending timers or unfinished jobs, and remove a parameter even if one of
         /// them has a value for it. Default: `false`.
         force: bool = optional(Field::boolean) or false,
+        /// Validate all changes together, and then make them in as many atomic steps as they need, predecessors first. If a
+        /// step fails, the earlier ones stay, and repeating the request makes the rest. The request ignores an idempotency
+        /// key, cannot be a dry run, and returns only the warnings about what the changes break. Default: `false`.
+        split: bool = optional(Field::boolean) or false,
     }
 }
 
@@ -68,6 +74,7 @@ struct ApplyRequest<'a> {
     /// The tasks to delete, each with its JSON Pointer.
     delete: BTreeMap<TaskId, Arc<str>>,
     force: bool,
+    split: bool,
 }
 
 impl<'a> TaskService<'a> {
@@ -75,8 +82,8 @@ impl<'a> TaskService<'a> {
     /// Tasks that already match are left alone. A dry run changes nothing but returns the same errors.
     ///
     /// # Errors
-    /// [`TaskChangeError`]. Nothing was changed, unless the error is [`ServiceError::Unknown`] or
-    /// [`ServiceError::Behind`].
+    /// [`TaskChangeError`]. Nothing was changed, unless it counts `applied` changes, or the error is
+    /// [`ServiceError::Unknown`] or [`ServiceError::Behind`].
     #[boxed('a)]
     pub async fn apply_tasks(
         self,
@@ -86,21 +93,60 @@ impl<'a> TaskService<'a> {
     ) -> Result<AppliedTasks, TaskChangeError> {
         caller.may_on_some_tasks(Permission::CreateTasks)?;
         let request = read(node)?;
-        // A dry run does not consume the idempotency key.
+        if request.split && is_dry {
+            return Err(ServiceError::invalid("/split", "a dry run cannot be split".to_owned()).into());
+        }
+        // A dry run does not consume the idempotency key, and a key stands for only one command.
+        let uses_key = !is_dry && !request.split;
         let caller =
-            &Caller { idempotency: caller.idempotency.clone().filter(|_| !is_dry), ..caller.clone() };
+            &Caller { idempotency: caller.idempotency.clone().filter(|_| uses_key), ..caller.clone() };
+
+        let mut done = Changed::default();
+        let mut refusal = TaskChangeError::from(ServiceError::Busy);
         for _ in 0..PLAN_ATTEMPTS_MAX {
-            match self.apply_once(caller, &request, is_dry).await {
+            let outcome = if request.split {
+                self.apply_in_steps(caller, &request, &mut done).await
+            } else {
+                self.apply_once(caller, &request, is_dry).await
+            };
+            match outcome {
                 Err(TaskChangeError {
                     error: ServiceError::Rejected(Rejection::Overtaken { .. }), ..
                 }) => {}
-                Err(TaskChangeError { pointer, error }) => {
-                    return Err(TaskChangeError { pointer, error: error.pointing_into(node) });
+                Err(refused) => {
+                    refusal = refused;
+                    break;
                 }
                 applied => return applied,
             }
         }
-        Err(ServiceError::Busy.into())
+
+        let applied = done.created.len() + done.updated.len() + done.deleted.len();
+        Err(TaskChangeError {
+            pointer: refusal.pointer,
+            error: refusal.error.pointing_into(node),
+            applied: u32::try_from(applied).unwrap_or(u32::MAX),
+        })
+    }
+
+    /// Makes the changes in their order, in as few commands as possible. `done` collects them, also over several plans.
+    async fn apply_in_steps(
+        self,
+        caller: &Caller,
+        request: &ApplyRequest<'_>,
+        done: &mut Changed,
+    ) -> Result<AppliedTasks, TaskChangeError> {
+        let (TaskChangeRequests { items, seen, .. }, warnings) = self.plan_changes(caller, request).await?;
+        let mut left = items.into_iter();
+        while !left.as_slice().is_empty() {
+            let count = parts::count_fitting(left.as_slice());
+            let step = TaskChangeRequests { items: left.by_ref().take(count).collect(), seen, since: Since };
+            let changed = self.change_tasks(caller, step).await?;
+            done.created.extend(changed.created);
+            done.updated.extend(changed.updated);
+            done.deleted.extend(changed.deleted);
+        }
+        Ok(AppliedTasks { changed: std::mem::take(done), warnings })
     }
 
     async fn apply_once(
@@ -169,32 +215,45 @@ impl<'a> TaskService<'a> {
         let mut errors = Vec::new();
         let order =
             if has_successors { self.planning_order(caller, &ids, &after) } else { (0..ids.len()).collect() };
-        for position in order {
-            tokio::task::yield_now().await;
-            let task = &request.tasks[position];
-            let pointer: Arc<str> = task.pointer.as_str().into();
-            let others = OtherTasks { names: &names, earlier: &earlier };
-            match self.plan_change(caller, task, fresh[position], others, &request.delete).await {
-                Ok(Some(change)) => {
-                    if has_successors {
-                        earlier.insert(ids[position], change.definition().cloned());
-                    }
-                    changes.insert(position, (pointer, change));
-                }
-                // The stored definition stays.
-                Ok(None) => {
-                    earlier.remove(&ids[position]);
-                }
-                Err(ServiceError::Invalid { faults: found }) => {
-                    errors.extend(found.into_iter().take(ERRORS_MAX - errors.len()))
-                }
-                Err(error) => return Err(about(pointer, error)),
-            }
-            if errors.len() >= ERRORS_MAX {
-                break;
-            }
+        let mut left = &order[..];
+        let mut checked: BTreeSet<TaskId> = BTreeSet::new();
+        while !left.is_empty() && errors.len() < ERRORS_MAX {
             // Other requests share this thread.
-            tokio::task::coop::consume_budget().await;
+            tokio::task::yield_now().await;
+            // A successor inherits from its predecessors, so they must be in earlier groups.
+            let is_ready = |position: &&usize| after[**position].iter().all(|id| checked.contains(id));
+            let count = 1 + left[1..].iter().take(CHECKED_TOGETHER_MAX - 1).take_while(is_ready).count();
+            let (group, rest) = left.split_at(count);
+            left = rest;
+
+            let others = OtherTasks { names: &names, earlier: &earlier };
+            let mut pending = Vec::with_capacity(count);
+            for &position in group {
+                let task = &request.tasks[position];
+                pending.push(self.plan_change(caller, task, fresh[position], others, &request.delete));
+            }
+            let outcomes = join_all(pending).await;
+            checked.extend(group.iter().map(|position| ids[*position]));
+
+            for (&position, outcome) in group.iter().zip(outcomes) {
+                let pointer: Arc<str> = request.tasks[position].pointer.as_str().into();
+                match outcome {
+                    Ok(Some(change)) => {
+                        if has_successors {
+                            earlier.insert(ids[position], change.definition().cloned());
+                        }
+                        changes.insert(position, (pointer, change));
+                    }
+                    // The stored definition stays.
+                    Ok(None) => {
+                        earlier.remove(&ids[position]);
+                    }
+                    Err(ServiceError::Invalid { faults: found }) => {
+                        errors.extend(found.into_iter().take(ERRORS_MAX - errors.len()))
+                    }
+                    Err(error) => return Err(about(pointer, error)),
+                }
+            }
         }
         let mut items = Vec::from_iter(changes.into_values());
         // An invalid task is not among the planned ones, so the others would be compared with its stored version.
@@ -224,7 +283,9 @@ impl<'a> TaskService<'a> {
         if !losses.is_empty() && !request.force {
             return Err(ServiceError::ForceRequired { losses }.into());
         }
-        parts::fit_into_one(&items).map_err(ServiceError::from)?;
+        if !request.split {
+            parts::fit_into_one(&items).map_err(ServiceError::from)?;
+        }
         let ordered = self.deps.replica.read(|state| super::apply_order::ordered(items, state, caller));
         let items = ordered.map_err(|cycle| ServiceError::Invalid { faults: vec![cycle] })?;
         Ok((TaskChangeRequests { items, seen, since: Since }, breakage))
@@ -325,12 +386,12 @@ impl<'a> TaskService<'a> {
 }
 
 fn about(pointer: Arc<str>, error: ServiceError) -> TaskChangeError {
-    TaskChangeError { pointer: Some(pointer), error }
+    TaskChangeError { pointer: Some(pointer), error, applied: 0 }
 }
 
 fn read(node: Node<'_>) -> Result<ApplyRequest<'_>, ServiceError> {
     let mut errors = ValidationErrors::default();
-    let Some(TaskChanges { tasks, delete: ids, force }) =
+    let Some(TaskChanges { tasks, delete: ids, force, split }) =
         TaskChanges::read(&Field::new(node, ""), &mut errors)
     else {
         return Err(ServiceError::Invalid { faults: errors.into_vec() });
@@ -357,7 +418,7 @@ fn read(node: Node<'_>) -> Result<ApplyRequest<'_>, ServiceError> {
         }
     }
     if errors.is_empty() {
-        Ok(ApplyRequest { tasks, delete, force })
+        Ok(ApplyRequest { tasks, delete, force, split })
     } else {
         Err(ServiceError::Invalid { faults: errors.into_vec() })
     }

@@ -15,18 +15,20 @@ use super::references::TaskReferences;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 
-/// Why no change was made.
+/// Why changes were refused.
 #[derive(Debug)]
 pub struct TaskChangeError {
     /// A JSON Pointer to the rejected change, if the error concerns a single one.
     pub pointer: Option<Arc<str>>,
     /// The error. The pointers of its validation errors are relative to the whole request.
     pub error: ServiceError,
+    /// How many changes the earlier steps of a split request have made.
+    pub applied: u32,
 }
 
 impl From<ServiceError> for TaskChangeError {
     fn from(error: ServiceError) -> Self {
-        Self { pointer: None, error }
+        Self { pointer: None, error, applied: 0 }
     }
 }
 
@@ -81,5 +83,5 @@ pub(crate) fn change_result(
     if let ServiceError::Invalid { faults: errors } = &mut error {
         errors.iter_mut().for_each(|ValidationError { pointer, .. }| pointer.insert_str(0, &place));
     }
-    Err(TaskChangeError { pointer: Some(place), error })
+    Err(TaskChangeError { pointer: Some(place), error, applied: 0 })
 }

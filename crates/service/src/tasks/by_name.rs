@@ -7,18 +7,21 @@ use std::collections::BTreeSet;
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
 use escapement_base::codec::Since;
 use escapement_base::identifier::TaskId;
+use escapement_base::limits::BULK_TASKS_MAX;
 use escapement_boxed::boxed;
 use escapement_domain::messages::response::Rejection;
 use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::name::TaskName;
-use escapement_formats::json::{Node, shown};
+use escapement_formats::json::{Field, Node, ValidationErrors, request_body, shown};
 use escapement_security::Permission;
 use escapement_task_files::tasks::{
-    RequestedState, TaskNames, ValidatedTask, predecessor_names, written_predecessors,
+    RequestedState, TaskDefinition, TaskNames, ValidatedTask, predecessor_names, written_name,
+    written_predecessors,
 };
+use futures::future::join_all;
+use utoipa::ToSchema;
 
-use super::listing::TaskFilter;
 use super::successors::EarlierTasks;
 use super::view::{TaskState, TaskView};
 use super::{Occasion, TaskService};
@@ -29,6 +32,17 @@ use crate::context::error::ServiceError;
 const CANDIDATES_MAX: usize = 10;
 /// Maximum attempts when others create or delete the named task concurrently.
 const PUT_ATTEMPTS_MAX: usize = 3;
+/// The definitions of one request that wait for the pool together, so that its thread does not sleep between them.
+pub(super) const CHECKED_TOGETHER_MAX: usize = 16;
+
+request_body! {
+    /// The tasks to plan.
+    #[derive(Debug, ToSchema)]
+    pub struct TasksToPlan<'a>("a set of tasks") {
+        /// Up to 10,000 tasks. Each is planned by itself, against the stored tasks.
+        tasks: Vec<Field<'a>> as Vec<TaskDefinition> = optional(Field::elements) or Vec::new(),
+    }
+}
 
 /// The planned effect of a put on a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +64,8 @@ pub struct PlannedTask {
     pub definition: Definition,
     /// The resulting state.
     pub state: TaskState,
+    /// The task that has the name now.
+    pub present: Option<TaskView>,
     /// Warnings about the definition.
     pub warnings: Vec<String>,
 }
@@ -61,16 +77,24 @@ impl<'a> TaskService<'a> {
     /// [`ServiceError::NoTaskNamed`]; [`ServiceError::SeveralNamed`], with some of the candidates.
     #[boxed('a)]
     pub async fn task_named(self, caller: &Caller, name: &str) -> Result<TaskId, ServiceError> {
-        let filter = TaskFilter { name: Some(name.to_owned()), ..TaskFilter::default() };
-        let found = self.tasks(caller, &filter, None, None, CANDIDATES_MAX).await?.items;
-        match &found[..] {
+        caller.may_on_some_tasks(Permission::Read)?;
+        self.await_readable(caller.consistency).await?;
+        match &self.ids_named(caller, name)[..] {
             [] => Err(ServiceError::NoTaskNamed { name: name.into() }),
-            [only] => Ok(only.id),
-            several => Err(ServiceError::SeveralNamed {
-                name: name.into(),
-                tasks: several.iter().map(|task| task.id).collect(),
-            }),
+            [only] => Ok(*only),
+            several => Err(ServiceError::SeveralNamed { name: name.into(), tasks: several.to_vec() }),
         }
+    }
+
+    /// The tasks that have this name and that the caller can access, from local state.
+    fn ids_named(self, caller: &Caller, name: &str) -> Vec<TaskId> {
+        let mut found: Vec<TaskId> = self.deps.replica.read(|state| {
+            let tenant = state.tenant_number(caller.tenant());
+            let tasks = tenant.into_iter().flat_map(|tenant| state.tasks_named(tenant, name));
+            tasks.filter(|task| caller.reaches(task)).map(|task| task.id).take(CANDIDATES_MAX).collect()
+        });
+        found.sort_unstable();
+        found
     }
 
     /// Resolves the predecessor names in these task documents.
@@ -94,12 +118,7 @@ impl<'a> TaskService<'a> {
     pub(crate) async fn tasks_named(self, caller: &Caller, names: BTreeSet<String>) -> TaskNames {
         let mut resolved = TaskNames::new();
         for name in names {
-            let mut found: Vec<TaskId> = self.deps.replica.read(|state| {
-                let tenant = state.tenant_number(caller.tenant());
-                let tasks = tenant.into_iter().flat_map(|tenant| state.tasks_named(tenant, &name));
-                tasks.filter(|task| caller.reaches(task)).map(|task| task.id).take(CANDIDATES_MAX).collect()
-            });
-            found.sort_unstable();
+            let found = self.ids_named(caller, &name);
             resolved.insert(name, found);
             // Other requests share this thread.
             tokio::task::coop::consume_budget().await;
@@ -182,11 +201,51 @@ impl<'a> TaskService<'a> {
             (None, None) => false,
         };
         let mut warnings = self.warnings(caller, &checked.definition).await;
-        if let Some(present) = present.filter(|_| matches!(change, PlannedChange::Replace)) {
+        if let Some(present) = present.as_ref().filter(|_| matches!(change, PlannedChange::Replace)) {
             warnings.extend(self.breakage(caller, present.id, &checked.definition).await);
         }
         let state = if is_paused { TaskState::Paused } else { TaskState::Active };
-        Ok(PlannedTask { change, definition: checked.definition, state, warnings })
+        Ok(PlannedTask { change, definition: checked.definition, state, present, warnings })
+    }
+
+    /// Calls `report` with the result of [`TaskService::plan_task_named`] for each task under `tasks`, in order.
+    ///
+    /// # Errors
+    /// [`ServiceError`] about the whole request.
+    #[boxed('a)]
+    pub async fn plan_tasks(
+        self,
+        caller: &Caller,
+        node: Node<'_>,
+        report: &mut (dyn FnMut(Result<PlannedTask, ServiceError>) + Send),
+    ) -> Result<(), ServiceError> {
+        caller.may_on_some_tasks(Permission::CreateTasks)?;
+        let mut errors = ValidationErrors::default();
+        let request = TasksToPlan::read(&Field::new(node, ""), &mut errors);
+        let Some(TasksToPlan { tasks }) = request.filter(|_| errors.is_empty()) else {
+            return Err(ServiceError::Invalid { faults: errors.into_vec() });
+        };
+        if tasks.len() > BULK_TASKS_MAX {
+            let what = "tasks in one request".into();
+            return Err(Rejection::TooMany { what, limit: BULK_TASKS_MAX as u64 }.into());
+        }
+
+        // One barrier makes every later read of this request linearizable.
+        self.await_readable(caller.consistency).await?;
+        let caller = &Caller { consistency: Consistency::Local, ..caller.clone() };
+        for group in tasks.chunks(CHECKED_TOGETHER_MAX) {
+            let names = Vec::from_iter(group.iter().map(|task| written_name(task.node).unwrap_or_default()));
+            let mut plans = Vec::with_capacity(group.len());
+            for (task, name) in group.iter().zip(&names) {
+                plans.push(self.plan_task_named(caller, name, task.node));
+            }
+            for plan in join_all(plans).await {
+                report(plan);
+            }
+            // Other requests share this thread.
+            tokio::task::yield_now().await;
+        }
+        Ok(())
     }
 
     async fn replace_named(

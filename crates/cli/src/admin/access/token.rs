@@ -62,7 +62,7 @@ const CREATE_EXAMPLES: &str = "Examples:
   escapement token create --name dashboard --role viewer > dashboard.key
   escapement token create --name suites --role operator --queue suites --label team=qa
   escapement token create --name patching --role operator --host-label role=web
-  escapement token create --name deploy --role editor --operation apply_tasks,plan_task_by_name,get_task_by_name
+  escapement token create --name deploy --role editor --operation apply_tasks,plan_tasks,plan_task_by_name,get_task_by_name
 
 A program sends the key as a token: `Authorization: Bearer esc_…`, or ESCAPEMENT_TOKEN for this CLI. The key is shown once, also with --quiet. It acts as `key:NAME`, and stops working when it is revoked or you are disabled. With --queue or --label, it can only lease from those queues and access tasks that have all of those labels.";
 

@@ -1,51 +1,36 @@
 //! `apply`: makes tasks and settings match their definitions in files, by name.
 //!
-//! The node validates each task and plans its change, then applies all changes atomically. If it cannot,
-//! tasks are created or replaced one by one, predecessors first, and repeating the command after a failure
-//! completes the rest. Unchanged tasks are not written. Settings are written before the tasks and deleted after
-//! them.
+//! The node validates each task and plans its change, then applies all changes atomically. If it cannot, they are
+//! made in several steps, predecessors first, and repeating the command after a failure completes the rest. Unchanged
+//! tasks are not written. Settings are written before the tasks and deleted after them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
-use escapement_base::limits::BULK_TASKS_MAX;
-use escapement_client::client::{Client, Request};
+use escapement_client::client::Client;
 use escapement_client::failure::Failure;
-use escapement_client::problem::Problem;
 use escapement_client::screen::{Screen, note};
 use escapement_client::system;
 use escapement_client::table::visible;
 use escapement_domain::tasks::change::GROUP_PREFIX;
-use escapement_responses::OpenEnum;
-use escapement_responses::tasks::task::{self, TaskPlan};
 use escapement_task_files::files::Origin;
-use escapement_task_files::tasks::{BREAKING_CHANGE, Lint, Warning};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::apply_lookup::{TaskIdCache, present};
-use super::apply_order::{missing_task, sort_by_dependency};
-use super::apply_prune::{delete, to_prune};
-use super::apply_report::{locate, note_kept_pauses, note_past_starts, note_unchecked, print_changes};
+use super::apply_order::sort_by_dependency;
+use super::apply_plan::plan;
+use super::apply_prune::to_prune;
+use super::apply_report::{note_kept_pauses, note_past_starts, note_unchecked, print_changes};
 use super::apply_settings::{FieldChange, SettingsPlan};
+use super::apply_write::{Outcome, Submission};
 use super::backtest::BacktestOptions;
 use super::check::findings;
-use super::export_portability::{
-    depends_on_cluster, fit_to_cluster, predecessors, with_other_tasks, without_other_tasks,
-};
+use super::export_portability::{depends_on_cluster, fit_to_cluster};
 use super::manifest::{Definitions, Manifest};
-use super::refusals::located_failure;
 use super::setting::{Setting, SettingKind};
-use super::successors::{Successors, is_successor};
+use super::successors::is_successor;
 use super::{VariableOptions, load_files};
-
-/// The largest request body that a node accepts.
-const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Timeout for the atomic request.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The reason given when the changes exceed the limits of one atomic request.
-const TOO_LARGE: &str = "they are too many or too large for one request";
 
 const EXAMPLES: &str = "Examples:
   escapement apply -f tasks.yaml --dry-run     show what would change
@@ -126,7 +111,7 @@ pub(crate) struct PlannedChange {
     /// Whether the task is paused in the cluster and stays so, because it is held or its definition has no `state`.
     pub(crate) keeps_pause: bool,
     /// Warnings about what it would break if it were applied alone.
-    breaks: Vec<String>,
+    pub(super) breaks: Vec<String>,
 }
 
 pub(crate) enum AppliedChange {
@@ -137,7 +122,7 @@ pub(crate) enum AppliedChange {
 }
 
 impl AppliedChange {
-    fn replaces_trigger(&self) -> bool {
+    pub(super) fn replaces_trigger(&self) -> bool {
         matches!(self, Self::Replace(fields) if fields.iter().any(|it| it.field == "trigger"))
     }
 }
@@ -236,55 +221,57 @@ async fn apply_all(
         let unchanged = tasks.iter().filter(|step| matches!(step.change, AppliedChange::None));
         sent.extend(unchanged.map(|step| &step.manifest).filter(|manifest| is_successor(manifest)));
     }
-    let mut obstacle = None;
-    let mut breaks: Vec<String> = tasks.iter().flat_map(|step| &step.breaks).cloned().collect();
+    let mut submission = Submission {
+        client,
+        sent: &sent,
+        changes: &changes,
+        deleted: deleted_tasks,
+        force: options.force,
+        follows_settings: writes > 0 && !options.dry_run,
+        breaks: tasks.iter().flat_map(|step| &step.breaks).cloned().collect(),
+    };
+    let mut outcome = Outcome::Atomic;
     // Settings cannot be rolled back, so the node checks the tasks before the first one is written.
     if options.dry_run || writes > 0 {
-        let tasks = sent.iter().map(|manifest| settings.without_pending(&manifest.task)).collect();
-        obstacle = apply_atomically(
-            tasks,
-            &sent,
-            deleted_tasks,
-            ApplyStage::DryRun,
-            options.force,
-            &mut breaks,
-            client,
-        )
-        .await?;
+        outcome = submission.check(settings).await?;
     }
     if !options.dry_run {
         settings.write(client).await?;
-        let tasks = sent.iter().map(|manifest| manifest.task.clone()).collect();
-        let stage = if writes > 0 { ApplyStage::AfterSettings } else { ApplyStage::First };
-        obstacle =
-            apply_atomically(tasks, &sent, deleted_tasks, stage, options.force, &mut breaks, client).await?;
+        outcome = submission.write().await?;
     }
+
     print_changes(&plan, options.dry_run, screen)?;
-    for warning in &breaks {
-        // The node starts each with the name of its task.
-        let task = changes.iter().find(|it| warning.starts_with(&format!("`{}`: ", it.name)));
-        note(&format!(
-            "warning: {}",
-            task.map_or_else(|| visible(warning), |it| it.origin.message("", warning))
-        ));
-    }
+    note_breaks(&submission.breaks, &changes);
     note_kept_pauses(tasks);
     note_past_starts(tasks);
     if options.dry_run {
         note_unchecked(settings);
     }
-    if let Some(obstacle) = obstacle {
+    if let Some(obstacle) = outcome.obstacle() {
         let verb = if options.dry_run { "would be" } else { "are" };
         note(&format!("the changes {verb} made in several steps: {obstacle}"));
     }
     if !options.dry_run {
-        if obstacle.is_some() {
-            apply_singly(changes, &mut known).await?;
-            delete(deleted_tasks.clone(), client).await?;
+        if let Outcome::Pending(obstacle) = outcome {
+            submission.write_separately(obstacle, &mut known).await?;
         }
         settings.delete(client).await?;
     }
     Ok(differences)
+}
+
+/// Prints the warnings about what the changes break. The node starts each with the name of its task.
+fn note_breaks(breaks: &[String], changes: &[&Manifest]) {
+    if breaks.is_empty() {
+        return;
+    }
+    let mut by_name = BTreeMap::new();
+    by_name.extend(changes.iter().map(|manifest| (&*manifest.name, &manifest.origin)));
+    for warning in breaks {
+        let rest = warning.strip_prefix('`').unwrap_or_default();
+        let origin = rest.match_indices("`: ").find_map(|(end, _)| by_name.get(&rest[..end]));
+        note(&format!("warning: {}", origin.map_or_else(|| visible(warning), |it| it.message("", warning))));
+    }
 }
 
 /// Validates the input and compares it with the cluster.
@@ -295,10 +282,45 @@ async fn plan_all(
     known: &mut TaskIdCache<'_>,
 ) -> Result<Plan, Failure> {
     let client = known.client;
-    let (errors_of_files, warnings) = findings(&input);
-    warnings.iter().for_each(|warning| note(&format!("warning: {}", warning.text)));
-    let shown = warnings.into_iter().map(|warning| warning.text).collect();
+    let copy = input.clone();
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the command line checks the files while the node plans them"
+    )]
+    let checking = tokio::task::spawn_blocking(move || findings(copy));
+    let mut of_node = Vec::new();
+    let planned = compare(input, prunes_settings, known, &mut of_node).await;
 
+    let (errors_of_files, warnings) = checking.await.map_err(Failure::stopped)?;
+    warnings.iter().for_each(|warning| note(&format!("warning: {}", warning.text)));
+    let shown: BTreeSet<String> = warnings.into_iter().map(|warning| warning.text).collect();
+    for warning in of_node.iter().filter(|warning| !shown.contains(*warning)) {
+        note(&format!("warning: {warning}"));
+    }
+
+    let (tasks, mut settings) = planned?;
+    reject(&settings.errors)?;
+    // The node has seen one task at a time, without the other tasks and the settings of the files.
+    reject(&errors_of_files)?;
+    let deleted_tasks = match &options.prune {
+        Some(label) => {
+            to_prune(label, &tasks.iter().map(|step| &*step.manifest.name).collect(), client).await?
+        }
+        None => Vec::new(),
+    };
+    settings.check_tasks(&tasks, &deleted_tasks, client).await?;
+    reject(&settings.errors)?;
+    Ok(Plan { tasks, deleted_tasks, settings })
+}
+
+/// Plans each setting and each task. The plan of the settings gets all errors, and `warnings` those about the tasks.
+async fn compare(
+    input: Definitions,
+    prunes_settings: bool,
+    known: &mut TaskIdCache<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<(Vec<PlannedChange>, SettingsPlan), Failure> {
+    let client = known.client;
     let mut settings = SettingsPlan::new(&input, prunes_settings, client).await?;
     let mut manifests = input.tasks;
     for Manifest { origin, name, task } in
@@ -316,235 +338,16 @@ async fn plan_all(
             )));
         }
     }
-    let (tasks, errors) = plan(sort_by_dependency(manifests)?, &shown, known).await?;
+
+    let (tasks, errors) = plan(sort_by_dependency(manifests)?, known, warnings).await?;
     settings.errors.extend(errors);
-    reject(&settings.errors)?;
-    // The node has seen one task at a time, without the other tasks and the settings of the files.
-    reject(&errors_of_files)?;
-    let deleted_tasks = match &options.prune {
-        Some(label) => {
-            to_prune(label, &tasks.iter().map(|step| &*step.manifest.name).collect(), client).await?
-        }
-        None => Vec::new(),
-    };
-    settings.check_tasks(&tasks, &deleted_tasks, client).await?;
-    reject(&settings.errors)?;
-    Ok(Plan { tasks, deleted_tasks, settings })
+    Ok((tasks, settings))
 }
 
-fn reject(errors: &[String]) -> Result<(), Failure> {
+pub(super) fn reject(errors: &[String]) -> Result<(), Failure> {
     if errors.is_empty() {
         return Ok(());
     }
     Err(Failure::stopped(format!("nothing was changed:\n{}", errors.join("\n")))
         .advise("fix the errors above"))
-}
-
-/// Writes tasks one by one.
-async fn apply_singly(changes: Vec<&Manifest>, known: &mut TaskIdCache<'_>) -> Result<(), Failure> {
-    let client = known.client;
-    for (done, manifest) in changes.into_iter().enumerate() {
-        let task = known
-            .with_ids(&manifest.task)
-            .await?
-            .ok_or_else(|| Failure::stopped("a predecessor task no longer exists"))?;
-        let request =
-            Request::put(["api", "scheduled-tasks", "by-name", &manifest.name]).body(task.to_string());
-        client.execute(&request).await.map_err(|failure| {
-            note(&format!(
-                "{done} tasks were changed before `{}`; run the same command again to apply the rest",
-                visible(&manifest.name)
-            ));
-            located_failure(failure, &|pointer, text| manifest.error(pointer, text))
-        })?;
-        known.ids.remove(&manifest.name);
-    }
-    Ok(())
-}
-
-/// When the atomic request is sent.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ApplyStage {
-    DryRun,
-    /// Before any other change.
-    First,
-    AfterSettings,
-}
-
-/// Applies all changes atomically, or validates them in a dry run. Returns the reason if the node cannot
-/// apply them atomically. `tasks` has the definition to send for each change. `breaks` is replaced by the
-/// warnings about what the changes break together.
-async fn apply_atomically(
-    tasks: Vec<Value>,
-    changes: &[&Manifest],
-    to_prune: &[(String, String)],
-    stage: ApplyStage,
-    force: bool,
-    breaks: &mut Vec<String>,
-    client: &Client,
-) -> Result<Option<&'static str>, Failure> {
-    if changes.is_empty() && to_prune.is_empty() {
-        return Ok(None);
-    }
-    let is_dry = stage == ApplyStage::DryRun;
-    let ids: Vec<&String> = to_prune.iter().map(|(id, _)| id).collect();
-    let mut body = json!({ "tasks": tasks, "delete": ids });
-    // A node of 0.5.0 refuses the field.
-    if force {
-        body["force"] = true.into();
-    }
-    let body = body.to_string();
-    // Single changes are never refused for what they drop, so they need a node that has checked the whole request.
-    let needs_check = !force && (!to_prune.is_empty() || !breaks.is_empty());
-    if body.len() > BODY_BYTES_MAX || changes.len() + to_prune.len() > BULK_TASKS_MAX {
-        return if needs_check { Err(unchecked(TOO_LARGE)) } else { Ok(Some(TOO_LARGE)) };
-    }
-    let request = Request::post(["api", "scheduled-tasks", "apply"]).query("dry_run", is_dry.then_some(true));
-    let problem = match client.execute(&request.with_fresh_key()?.timeout(APPLY_TIMEOUT).body(body)).await {
-        Ok(response) => {
-            *breaks =
-                serde_json::from_value(response.parse::<Value>()?["warnings"].take()).unwrap_or_default();
-            breaks.retain(|warning| warning.contains(BREAKING_CHANGE));
-            return Ok(None);
-        }
-        Err(Failure::Refused(problem)) if problem.status < 500 => problem,
-        Err(failure) => return Err(failure),
-    };
-    if let Some(obstacle) = obstacle(&problem) {
-        let is_checked = problem.code == "limit_reached";
-        return if needs_check && !is_checked { Err(unchecked(obstacle)) } else { Ok(Some(obstacle)) };
-    }
-    let errors = problem.errors.iter().map(|error| {
-        locate(&error.pointer, &error.detail, changes, to_prune).unwrap_or_else(|| visible(&error.detail))
-    });
-    let output =
-        if problem.errors.is_empty() { problem.reason() } else { errors.collect::<Vec<_>>().join("\n") };
-    let is_about_files = problem.status == 422 && problem.code != "quota_reached";
-    let advice = problem.advice().filter(|_| !is_about_files).unwrap_or("fix the errors above");
-    let outcome = if stage == ApplyStage::AfterSettings {
-        "the settings were written, but no task was changed"
-    } else {
-        "nothing was changed"
-    };
-    Err(Failure::stopped(format!("{outcome}:\n{output}")).advise(advice))
-}
-
-fn unchecked(obstacle: &str) -> Failure {
-    Failure::stopped(format!(
-        "nothing was changed: the node cannot check whether the changes drop timers or jobs: {obstacle}"
-    ))
-    .advise("make sure that the tasks have none that you need, and add --force")
-}
-
-/// Returns why the changes cannot be applied atomically, if the error concerns the atomic request and not the
-/// changes themselves.
-fn obstacle(problem: &Problem) -> Option<&'static str> {
-    match (problem.status, problem.code.as_str()) {
-        _ if !problem.errors.is_empty() => None,
-        (413, _) | (422, "limit_reached") => Some(TOO_LARGE),
-        // A 403 for a single task names that task in `errors`.
-        (403, _) => Some("this token may not call apply_tasks"),
-        _ => None,
-    }
-}
-
-/// Has the node validate each task and plan its change. Also returns the validation errors. Prints the node's
-/// warnings, except those that are `shown` already.
-async fn plan(
-    manifests: Vec<Manifest>,
-    shown: &BTreeSet<String>,
-    known: &mut TaskIdCache<'_>,
-) -> Result<(Vec<PlannedChange>, Vec<String>), Failure> {
-    let names: BTreeSet<String> = manifests.iter().map(|manifest| manifest.name.clone()).collect();
-    let mut steps = Vec::with_capacity(manifests.len());
-    let mut errors = Vec::new();
-    let mut is_forbidden = false;
-    let successors = Successors::of(&manifests, system::now());
-    let mut has_new_trigger = false;
-    for manifest in manifests {
-        // The node plans one task at a time, and would let it inherit from predecessors as they are before this apply.
-        let task = &if has_new_trigger { successors.completed(&manifest) } else { manifest.task.clone() };
-        let name = &manifest.name;
-        let with_ids = known.with_ids(task).await?;
-        let follows_new = with_ids.is_none();
-        let checked = match with_ids {
-            Some(task) => task,
-            None => {
-                for other in predecessors(task).map(str::to_owned).collect::<Vec<_>>() {
-                    if !names.contains(&other) && known.id(&other).await?.is_none() {
-                        errors.push(missing_task(&manifest, &other, &names));
-                    }
-                }
-                without_other_tasks(task)
-            }
-        };
-        let path = ["api", "scheduled-tasks", "by-name", name, "plan"];
-        match known.client.execute(&Request::post(path).without_effect().body(checked.to_string())).await {
-            Ok(response) => {
-                let mut planned: TaskPlan<Value> = response.parse()?;
-                if follows_new {
-                    // The node has seen a substitute, whose trigger and calls differ.
-                    let needs_node =
-                        |it: Warning| [Lint::Hosts, Lint::MissingSecret, Lint::Program].contains(&it.lint);
-                    planned.warnings.retain(|it| Warning::parse(it).is_none_or(needs_node));
-                }
-                let breaks = planned.warnings.extract_if(.., |it| it.starts_with(BREAKING_CHANGE));
-                let breaks = breaks.map(|warning| format!("`{name}`: {warning}")).collect();
-                for warning in manifest.located_warnings(&planned.warnings) {
-                    if !shown.contains(&warning) {
-                        note(&format!("warning: {warning}"));
-                    }
-                }
-                let keeps_pause = task["state"] != "paused" && planned.task["state"] == "paused";
-                let change = match planned.change {
-                    OpenEnum::Known(task::ChangeKind::Create) => AppliedChange::Create,
-                    OpenEnum::Known(task::ChangeKind::None) if !follows_new => AppliedChange::None,
-                    _ if follows_new => {
-                        // The substitute that was validated may equal the existing task.
-                        let planned = with_other_tasks(planned.task, task);
-                        AppliedChange::Replace(differences(known.client, name, &planned).await?)
-                    }
-                    _ => AppliedChange::Replace(differences(known.client, name, &planned.task).await?),
-                };
-                has_new_trigger |= matches!(change, AppliedChange::Create) || change.replaces_trigger();
-                steps.push(PlannedChange { manifest, change, keeps_pause, breaks });
-            }
-            Err(Failure::Refused(problem)) if problem.status < 500 => {
-                is_forbidden |= problem.status == 403;
-                errors.push(manifest.refusal(&problem));
-            }
-            Err(failure) => return Err(failure),
-        }
-    }
-    if is_forbidden {
-        let advice = "use a token that may write these tasks; --dry-run and --check need the same rights as a real run";
-        reject(&errors).map_err(|failure| failure.advise(advice))?;
-    }
-    Ok((steps, errors))
-}
-
-/// The fields in which the existing task differs from the planned one.
-async fn differences(client: &Client, name: &str, planned: &Value) -> Result<Vec<FieldChange>, Failure> {
-    let present = present(client, name).await?.map(|task| task.json).unwrap_or_default();
-    let fields = planned.as_object().into_iter().flatten();
-    let change = |(field, after): (&String, &Value)| FieldChange {
-        field: field.clone(),
-        before: present[field].clone(),
-        after: after.clone(),
-    };
-    Ok(fields.filter(|(field, value)| present[*field] != **value).map(change).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_rejection_of_the_atomic_request_falls_back_to_single_changes() {
-        let falls_back = |status, body: &str| obstacle(&Problem::read(status, body)).is_some();
-        assert!(falls_back(422, r#"{"code": "limit_reached"}"#));
-        assert!(!falls_back(422, r#"{"code": "limit_reached", "errors": [{"pointer": "/tasks/0"}]}"#));
-        assert!(!falls_back(403, r#"{"code": "forbidden", "errors": [{"pointer": "/delete/0"}]}"#));
-        assert!(!falls_back(429, r#"{"code": "too_often"}"#));
-    }
 }

@@ -178,6 +178,9 @@ impl SettingsPlan {
             self.writes().any(|setting| setting.id.kind == kind && setting.id.name == name)
         };
         let mut task = task.clone();
+        if self.writes().next().is_none() {
+            return task;
+        }
         // Removing a calendar that exists could need an administrator.
         let is_new = |name: &str| {
             self.steps.iter().any(|(it, change)| {

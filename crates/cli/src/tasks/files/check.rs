@@ -30,12 +30,12 @@ use escapement_task_files::tasks::{
 };
 use serde_json::{Value, json};
 
-use super::apply_order::sort_by_dependency;
+use super::apply_order::dependency_order;
 use super::apply_settings::oversized_shares;
 use super::export_portability::fit_to_cluster;
 use super::loading::Loader;
 use super::setting::{Setting, SettingKind};
-use super::successors::Successors;
+use super::successors::{Successors, is_successor};
 use super::{Definitions, Manifest, VariableOptions};
 
 /// How many of a schedule's next times are shown.
@@ -139,8 +139,7 @@ fn assumed_names(task: json::Node<'_>) -> TaskNames {
 }
 
 /// The errors and the warnings that `check` gives for the input of `apply`.
-pub(super) fn findings(input: &Definitions) -> (Vec<String>, Vec<Warning>) {
-    let mut input = input.clone();
+pub(super) fn findings(mut input: Definitions) -> (Vec<String>, Vec<Warning>) {
     for manifest in &mut input.tasks {
         fit_to_cluster(&mut manifest.task, None);
     }
@@ -164,11 +163,12 @@ impl<'a> Valid<'a> {
         }
         let successors = Successors::of(&found.tasks, now);
         for manifest in &found.tasks {
-            valid.add_task(manifest, &successors.completed(manifest), now, errors, warnings);
+            let completed = is_successor(manifest).then(|| successors.completed(manifest));
+            valid.add_task(manifest, completed.as_ref().unwrap_or(&manifest.task), now, errors, warnings);
             errors.extend_from_slice(successors.errors(&manifest.name));
         }
         errors.extend(oversized_shares(&mut found.tasks.iter(), &mut found.settings.iter()));
-        errors.extend(sort_by_dependency(found.tasks.clone()).err().map(|cycle| cycle.to_string()));
+        errors.extend(dependency_order(&found.tasks).err().map(|cycle| cycle.to_string()));
 
         let find_task = |id| valid.definition(id);
         let find_calendar = |name: &str| valid.calendar(name);

@@ -1,6 +1,6 @@
 //! Works out the `timezone` and `by` that a node will give to the `after` triggers of files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_base::collecting::CollectTree as _;
 use escapement_base::identifier::TaskId;
@@ -12,9 +12,9 @@ use escapement_task_files::tasks::{
 };
 use serde_json::Value;
 
-use super::apply_order::sort_by_dependency;
+use super::apply_order::dependency_order;
 use super::check::assumed_id;
-use super::export_portability::fit_to_cluster;
+use super::export_portability::{fit_to_cluster, predecessors};
 use super::manifest::Manifest;
 
 /// What the tasks with an `after` trigger get from their predecessors, by name. A task is left out if that depends on
@@ -51,8 +51,18 @@ impl Successors {
         let mut known: BTreeMap<TaskId, Option<Definition>> =
             manifests.iter().map(|manifest| (id_of(&manifest.name), None)).collect_tree();
 
+        let named = BTreeSet::from_iter(manifests.iter().flat_map(|manifest| predecessors(&manifest.task)));
+        // A stored task may lead to any task of the files.
+        let is_related = |manifest: &Manifest| {
+            !names.is_empty()
+                || is_successor(manifest)
+                || named.contains(&*manifest.name)
+                || predecessors(&manifest.task).next().is_some()
+        };
         // The caller reports a cycle, and the errors of each task by itself.
-        for mut manifest in sort_by_dependency(manifests.to_vec()).unwrap_or_default() {
+        let order = dependency_order(manifests).unwrap_or_default();
+        for manifest in order.into_iter().map(|position| &manifests[position]).filter(|it| is_related(it)) {
+            let mut manifest = manifest.clone();
             fit_to_cluster(&mut manifest.task, None);
             let text = manifest.task.to_string();
             let Ok(node) = json::parse(text.as_bytes()) else { continue };

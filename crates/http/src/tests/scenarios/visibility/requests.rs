@@ -55,6 +55,12 @@ const INPUTS: &[(&str, Option<Subject>, &str, &str)] = &[
         r#"{"tasks": [{"name": "library", "labels": {"team": "qa"}, "script": "true"}]}"#,
     ),
     ("apply_tasks", None, "dry_run=true", CYCLE),
+    (
+        "plan_tasks",
+        None,
+        "",
+        r#"{"tasks": [{"name": "library", "labels": {"team": "qa"}, "script": "true"}]}"#,
+    ),
     ("apply_tasks", None, "dry_run=true", r#"{"delete": ["$each"]}"#),
     ("delete_task,delete_task_by_name", Some(Subject::Task), "", ""),
     ("roll_back_task", None, "", r#"{"version": 1}"#),
