@@ -131,7 +131,9 @@ impl DamageList {
     }
 
     pub(crate) fn close(&self, part: DamagedPart) {
-        self.open.lock().remove(&part);
+        // In one step, or the pipeline could find neither the damage nor its repair, and give up.
+        let mut open = self.open.lock();
+        open.remove(&part);
         self.closed.send_replace(());
     }
 
