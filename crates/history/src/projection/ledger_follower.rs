@@ -19,7 +19,9 @@ use tokio::sync::Notify;
 
 use super::compaction::CompactionSnapshot;
 use super::core::{Core, FailOnDrop};
+use super::executions::Flush;
 use crate::persistence::failure::Failure;
+use crate::ports::Write;
 
 /// The [weight](weight_of) of the queued records above which the pipeline folds the oldest itself.
 pub(super) const LAG_MAX: usize = if cfg!(test) { 512 } else { 50_000 };
@@ -27,6 +29,8 @@ pub(super) const LAG_MAX: usize = if cfg!(test) { 512 } else { 50_000 };
 const GATHER_DELAY: Duration = Duration::from_millis(20);
 /// Records that are folded between two yields.
 const SLICE_RECORDS: usize = 1_024;
+/// How long a write of the other models waits for the ledgers' lock.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 /// How long a ledger waits before it tries a damaged file again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
@@ -167,6 +171,23 @@ impl Core {
     /// Folds the queued records beyond [`LAG_MAX`], which slows the pipeline and then the Raft log.
     pub(super) fn limit_ledger_lag(&self) -> Result<(), Failure> {
         self.fold_queued(|lag| lag.saturating_sub(LAG_MAX))
+    }
+
+    /// Adds the ledgers' changes to a batch. They have positions of their own, so busy ledgers are left to a later write,
+    /// unless `is_required`.
+    pub(super) fn flush_ledgers(&self, flush: Flush, is_required: bool, batch: &mut Vec<Write>) {
+        let ledgers =
+            if is_required { Some(self.ledgers.write()) } else { self.ledgers.try_write_for(LOCK_TIMEOUT) };
+        if let Some(mut ledgers) = ledgers {
+            ledgers.flush_into(flush, batch);
+        }
+    }
+
+    /// Frees the written rows. They equal those in the storage, so busy ledgers may keep them until a later write.
+    pub(super) fn ledgers_flushed(&self) {
+        if let Some(mut ledgers) = self.ledgers.try_write_for(LOCK_TIMEOUT) {
+            ledgers.flushed();
+        }
     }
 
     /// The sequences of a tenant that the other models have, and its ledger lacks.

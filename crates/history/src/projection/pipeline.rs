@@ -79,6 +79,8 @@ pub(super) struct Runner {
     fetch_at: u64,
     flush_due: bool,
     sync_due: bool,
+    /// Whether a tenant was deleted since the last write.
+    has_ended_tenant: bool,
     _guard: FailOnDrop,
 }
 
@@ -109,6 +111,7 @@ impl Runner {
             fetch_at: 0,
             flush_due: false,
             sync_due: false,
+            has_ended_tenant: false,
             _guard: FailOnDrop(core.clone()),
             core,
         }
@@ -196,7 +199,7 @@ impl Runner {
     }
 
     /// Folds records that the event log already has.
-    fn fold_appended(&self, records: Vec<Record>) -> Result<(), Failure> {
+    fn fold_appended(&mut self, records: Vec<Record>) -> Result<(), Failure> {
         let core = &self.core;
         let records = Arc::new(records);
         let mut models = core.models.write();
@@ -208,10 +211,11 @@ impl Runner {
     }
 
     /// Bounds the lag of the ledgers after these records were queued.
-    fn pace_ledgers(&self, records: &[Record]) -> Result<(), Failure> {
+    fn pace_ledgers(&mut self, records: &[Record]) -> Result<(), Failure> {
         // The rows of a deleted tenant must be removed by the write that covers its deletion.
         if records.iter().any(Record::ends_tenant) {
             self.core.await_ledgers()?;
+            self.has_ended_tenant = true;
         }
         self.core.limit_ledger_lag()
     }
@@ -309,7 +313,8 @@ impl Runner {
         core.models.write().executions.indexes_parameters = Capability::IndexedParameters.is_in(format);
         let (log, mut records) = core.log.flush();
         let models = core.models.write().flush_into(flush, &mut batch);
-        core.ledgers.write().flush_into(flush, &mut batch);
+        let needs_ledgers = std::mem::take(&mut self.has_ended_tenant) || matches!(flush, Flush::Everything);
+        core.flush_ledgers(flush, needs_ledgers, &mut batch);
         if Bug::LostBlocks.is_planted() && *core.synced.borrow() < *core.wanted.borrow() {
             records = None;
         }
@@ -330,7 +335,7 @@ impl Runner {
         self.core.output.flushed();
         self.core.log.flushed(&log);
         self.core.models.write().flushed(&models);
-        self.core.ledgers.write().flushed();
+        self.core.ledgers_flushed();
         self.unsynced = true;
         self.written = index;
         Ok(())
