@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use super::compaction::CompactionSnapshot;
 use super::core::{Core, FailOnDrop};
 use super::executions::Flush;
+use super::ledgers::Ledgers;
 use crate::persistence::failure::Failure;
 use crate::ports::Write;
 
@@ -138,7 +139,24 @@ async fn close_gaps(core: &Core) -> Result<(), Failure> {
     }
 }
 
+/// Ends the projections if its thread panics while it exists.
+struct FailOnPanic<'a>(&'a Core);
+
+impl Drop for FailOnPanic<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.fail(Failure::Stopped);
+        }
+    }
+}
+
 impl Core {
+    /// As [`Ledgers::fold`]. A reader's thread survives a panic, which may leave a part of the record in the rows.
+    fn fold_into(&self, ledgers: &mut Ledgers, record: &Record) -> Result<bool, Failure> {
+        let _guard = FailOnPanic(self);
+        ledgers.fold(record, &*self.storage)
+    }
+
     /// Folds queued records until the oldest `weight` of them have left the queue. Other threads may take part.
     fn fold_queued(&self, weight: impl FnOnce(usize) -> usize) -> Result<(), Failure> {
         let queue = &self.ledger_queue;
@@ -152,7 +170,7 @@ impl Core {
             let mut ledgers = self.ledgers.write();
             let Some(slice) = queue.pop() else { break };
             for record in &slice.records[slice.range.clone()] {
-                let outcome = ledgers.fold(record, &*self.storage);
+                let outcome = self.fold_into(&mut ledgers, record);
                 // The follower must also learn of a failure that a reader has met.
                 if !matches!(outcome, Ok(true)) {
                     queue.has_gap.notify_one();
@@ -178,7 +196,10 @@ impl Core {
     pub(super) fn flush_ledgers(&self, flush: Flush, is_required: bool, batch: &mut Vec<Write>) {
         let ledgers =
             if is_required { Some(self.ledgers.write()) } else { self.ledgers.try_write_for(LOCK_TIMEOUT) };
-        if let Some(mut ledgers) = ledgers {
+        // A fold that has panicked reports it before it releases the lock.
+        if let Some(mut ledgers) = ledgers
+            && self.failure().is_none()
+        {
             ledgers.flush_into(flush, batch);
         }
     }
@@ -239,7 +260,7 @@ impl Core {
                 if limit == 0 {
                     return Ok(false);
                 }
-                self.ledgers.write().fold(&record, &*self.storage)?;
+                self.fold_into(&mut self.ledgers.write(), &record)?;
                 limit -= 1;
             }
         }

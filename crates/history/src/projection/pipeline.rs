@@ -119,8 +119,11 @@ impl Runner {
 
     pub(super) async fn run(mut self) {
         let files = self.core.files.clone();
+        let mut failed = self.core.failed.subscribe();
         let outcome = tokio::select! {
             biased;
+            // Another thread has failed, such as the ledger's.
+            _ = failed.wait_for(Option::is_some) => Ok(()),
             outcome = self.run_loop() => outcome,
             error = fatal_error(&*files) => Err(Failure::Files(error)),
         };
