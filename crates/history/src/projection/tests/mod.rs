@@ -16,6 +16,7 @@ mod replaying;
 mod rollups;
 mod search;
 mod tampering;
+mod threads;
 mod workflows;
 mod world;
 

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::thread::{self, ThreadId};
 
 use bytes::Bytes;
 use escapement_actors::local_replica::{Applied, LocalReplica};
@@ -339,6 +340,7 @@ pub(in super::super) fn kind(number: u8) -> Definition {
 
 type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
 type Trees = BTreeMap<Tree, Pairs>;
+pub(in super::super) type ReadFault = fn() -> io::Error;
 
 /// A storage in memory that tracks synced data, with files beside it.
 #[derive(Clone, Default)]
@@ -352,6 +354,8 @@ struct Fake {
     failing: bool,
     /// Number of range scans.
     scans: usize,
+    /// What happens when this thread reads a value.
+    read_fault: Option<(ThreadId, ReadFault)>,
 }
 
 #[derive(Clone)]
@@ -395,6 +399,11 @@ impl FakeStorage {
         self.0.lock().failing = true;
     }
 
+    /// Fails every read of a value on the caller's thread from now on.
+    pub(in super::super) fn fail_reads_here(&self, fault: ReadFault) {
+        self.0.lock().read_fault = Some((thread::current().id(), fault));
+    }
+
     /// A copy that shares nothing.
     pub(in super::super) fn copy(&self) -> Arc<Self> {
         Arc::new(Self(Arc::new(Mutex::new(self.0.lock().clone())), Arc::new(self.1.copy())))
@@ -434,7 +443,13 @@ impl Storage for FakeStorage {
     }
 
     fn get(&self, tree: Tree, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.0.lock().trees.get(&tree).and_then(|pairs| pairs.get(key)).cloned())
+        let fake = self.0.lock();
+        if let Some((reader, fault)) = fake.read_fault
+            && reader == thread::current().id()
+        {
+            return Err(fault());
+        }
+        Ok(fake.trees.get(&tree).and_then(|pairs| pairs.get(key)).cloned())
     }
 
     fn scan(
