@@ -17,6 +17,7 @@ use crate::harness::definitions::all_executions;
 use crate::harness::notice;
 use crate::harness::target::Target;
 use crate::harness::wait::{now_ms, until, within};
+use crate::ledgers::LedgerDates;
 use crate::load::Load;
 
 /// Number of additional tasks that fire every second.
@@ -152,6 +153,8 @@ impl Campaign {
         let nodes = self.cluster.running();
         nodes.iter().for_each(|&id| self.cluster.await_caught_up(id));
         let listed: Vec<Vec<Value>> = nodes.iter().map(|&id| all_executions(&self.cluster.api(id))).collect();
+        let dates = LedgerDates::between(self.epoch, drained);
+        let ledgers: Vec<_> = nodes.iter().map(|&id| (id, dates.served_by(&self.cluster.api(id)))).collect();
         let ended = self.cluster.terminate_all(SHUTDOWN_TIMEOUT);
         assert!(ended.iter().all(|code| *code == Some(0)), "{ended:?}");
         let mut verdict = Case {
@@ -169,6 +172,7 @@ impl Campaign {
         if listed.windows(2).any(|pair| pair[0] != pair[1]) {
             verdict.violations.push("agreement: the nodes return different executions".into());
         }
+        verdict.violations.extend(dates.differences(&ledgers, &self.cluster.data(nodes[0])));
         verdict.report(self.name, self.began, self.scale.tasks);
     }
 }

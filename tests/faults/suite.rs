@@ -21,6 +21,7 @@ mod evidence;
 #[allow(dead_code, reason = "the harness is shared with the end-to-end tests")]
 #[path = "../end_to_end/harness/mod.rs"]
 mod harness;
+mod ledgers;
 mod load;
 mod network;
 mod nights;
