@@ -15,6 +15,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -36,6 +37,8 @@ pub struct TcpTransport {
     /// Addresses to try when a node is not at its membership address.
     fallback: BTreeMap<NodeId, String>,
     remote_refusal: Option<&'static str>,
+    /// The runtime that listens. It also runs the links.
+    runtime: Handle,
     stop: CancellationToken,
 }
 
@@ -77,6 +80,7 @@ impl TcpTransport {
             securing,
             fallback,
             remote_refusal: None,
+            runtime: Handle::current(),
             stop,
         })
     }
@@ -112,6 +116,12 @@ impl TcpTransport {
     fn handshake(&self, lane: Lane, expects: Option<NodeId>) -> Handshake {
         let Local { cluster, node, disk } = self.dispatcher.local.clone();
         Handshake { cluster, node, disk, lane, expects }
+    }
+
+    /// All threads share a link, so it must not depend on the one that happens to send first, which may be busy for long.
+    fn start_link(&self, target: Target) -> Link {
+        let _context = self.runtime.enter();
+        Link::start(target)
     }
 
     fn send(
@@ -152,7 +162,7 @@ impl TcpTransport {
                     securing,
                     remote_refusal: self.remote_refusal,
                 };
-                (member.clone(), Link::start(target))
+                (member.clone(), self.start_link(target))
             };
             let held = links.entry((to.node, lane)).or_insert_with(fresh);
             if held.0 != member {
@@ -244,7 +254,7 @@ impl Transport for TcpTransport {
             securing,
             remote_refusal: self.remote_refusal,
         };
-        let link = Link::start(target);
+        let link = self.start_link(target);
         let (reply, response) = oneshot::channel();
         let request = Outgoing { destination: Destination::Hello(group), body: Bytes::new(), reply };
         let queued = link.send(request).is_ok();
