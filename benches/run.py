@@ -116,7 +116,10 @@ def bench(arguments: str, *options: str) -> Report:
 
 def run_script(name: str, arguments: str) -> list[Report]:
     print(f"{name}.py {arguments}", file=sys.stderr, flush=True)
-    command = [sys.executable, "-B", str(ROOT / "benches" / f"{name}.py"), str(PROGRAM), *arguments.split()]
+    script = ROOT / "benches" / f"{name}.py"
+    if not script.exists():
+        script = ROOT / "benches" / name / "main.py"
+    command = [sys.executable, "-B", str(script), str(PROGRAM), *arguments.split()]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True)
     print(done.stdout, end="", flush=True)
     if done.returncode not in (0, MISSED_TARGET_STATUS):

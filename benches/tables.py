@@ -8,6 +8,8 @@ Report = dict[str, Any]
 Row = list[str]
 
 QUEUES = {"escapement": "Escapement", "bullmq": "BullMQ", "graphile": "Graphile Worker", "celery": "Celery"}
+# The growth of a faster case is mostly noise.
+GROWTH_MS_MIN = 5
 
 
 def number(value: float) -> str:
@@ -151,8 +153,22 @@ def waits(reports: list[Report]) -> str:
     return table(["one run", f"{report['runs']:,} waiting runs", "floor", "ratio"], [row])
 
 
+def surface(reports: list[Report], count: int = 15) -> str:
+    def head(title: str, field: str, candidates: list[Report]) -> str:
+        rows = [
+            [f"`{report['case']}`", *(number(report[it]) for it in ("small_ms", "large_ms", "growth", "excess")),
+             f"{report['large_bytes']:,}"]
+            for report in sorted(candidates, key=lambda report: -report[field])[:count]
+        ]
+        return table([title, "small, ms", "large, ms", "growth", "excess", "bytes of output"], rows)
+
+    grown = [report for report in reports if report["large_ms"] - report["small_ms"] >= GROWTH_MS_MIN]
+    return f"{head(f'slowest of {len(reports)} cases', 'large_ms', reports)}\n{head('largest excess', 'excess', grown)}"
+
+
 # Each script, which has a section of the same name: the options of its runs, and the function that writes the section.
 SCRIPTS: dict[str, tuple[list[str], Callable[[list[Report]], str]]] = {
+    "surface": ([""], surface),
     "try": ([""], trying),
     "sql": ([""], sql),
     "jobs": ([""], jobs),
