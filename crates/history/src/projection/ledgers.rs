@@ -11,7 +11,7 @@ use escapement_base::codec::CodecError;
 use escapement_base::identifier::{TaskId, TenantId};
 use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::record::Record;
-use escapement_domain::monitoring::ledger::{Key, Ledger, Reader, Source};
+use escapement_domain::monitoring::ledger::{Changes, Key, Ledger, Reader, Source};
 use escapement_domain::state::ClusterState;
 
 use super::executions::Flush;
@@ -31,6 +31,8 @@ const TICKS_TO_WRITE_IN_BURST: u64 = 240;
 const CACHED_MAX: usize = 16_384;
 /// The same in a burst. Its rows are rarely used again, and are encoded faster while the processor has them in its cache.
 const CACHED_IN_BURST_MAX: usize = 4_096;
+/// Bytes of decoded rows that wait for the ends of their runs, for all tenants.
+const KEPT_BYTES_MAX: usize = 64 << 20;
 /// Bytes of encoded rows that are written even in a burst.
 const BURST_BYTES_MAX: usize = 32 << 20;
 /// Rows that are removed without releasing the lock.
@@ -274,21 +276,32 @@ impl Ledgers {
     pub(super) fn encode(&mut self) {
         for tenant in std::mem::take(&mut self.dirty) {
             let changes = self.tenants.get_mut(&tenant).map(Ledger::take_changes).unwrap_or_default();
-            for (key, value) in changes {
-                let bytes =
-                    |value: &Option<Vec<u8>>| size_of::<RowKey>() + value.as_ref().map_or(0, Vec::len);
-                self.encoded_bytes += bytes(&value);
-                let replaced = self.unwritten.changed.insert(RowKey::of(tenant, key), value);
-                self.encoded_bytes = self.encoded_bytes.saturating_sub(replaced.as_ref().map_or(0, bytes));
-            }
+            self.add_changes(tenant, changes);
         }
     }
 
+    fn add_changes(&mut self, tenant: TenantId, changes: Changes) {
+        let bytes = |value: &Option<Vec<u8>>| size_of::<RowKey>() + value.as_ref().map_or(0, Vec::len);
+        for (key, value) in changes {
+            self.encoded_bytes += bytes(&value);
+            let replaced = self.unwritten.changed.insert(RowKey::of(tenant, key), value);
+            self.encoded_bytes = self.encoded_bytes.saturating_sub(replaced.as_ref().map_or(0, bytes));
+        }
+    }
+
+    /// Encodes the changed rows, except for those of open runs.
     fn overflow(&mut self) {
         self.is_in_burst |=
             self.dirty.iter().filter_map(|tenant| self.tenants.get(tenant)).any(Ledger::has_open_runs);
         self.has_overflowed = true;
-        self.encode();
+
+        let mut room = KEPT_BYTES_MAX;
+        for tenant in self.dirty.clone() {
+            let Some(ledger) = self.tenants.get_mut(&tenant) else { continue };
+            let changes = ledger.shed(room);
+            room -= ledger.kept_bytes();
+            self.add_changes(tenant, changes);
+        }
     }
 
     /// Encodes the cached rows if all tenants together have too many. Returns whether they must also be written.

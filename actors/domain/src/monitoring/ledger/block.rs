@@ -44,13 +44,29 @@ impl Block {
         self.entries.get(self.entries.binary_search_by_key(&at, |entry| entry.at).ok()?)
     }
 
+    /// Estimates its memory. The texts of excuses and resolutions are left out.
+    pub(super) fn bytes(&self) -> usize {
+        let Self { entries, counted } = self;
+        let notes = entries.iter().filter(|entry| entry.notes.is_some()).count();
+        size_of::<Self>()
+            + entries.capacity() * size_of::<Entry>()
+            + notes * size_of::<Notes>()
+            + 2 * counted.len() * size_of::<(Day, Counts)>()
+    }
+
     /// Adds an entry, or replaces the one at its time. Those from `unsettled` on stay listed, or the record that settles
     /// them would add them again.
     pub(super) fn put(&mut self, entry: Entry, unsettled: Timestamp) {
         let day = entry.day;
         match self.entries.binary_search_by_key(&entry.at, |other| other.at) {
             Ok(place) => self.entries[place] = entry,
-            Err(place) => self.entries.insert(place, entry),
+            Err(place) => {
+                // Most blocks get one entry before they are encoded again, so doubling would waste half.
+                if self.entries.len() == self.entries.capacity() {
+                    self.entries.reserve_exact(1 + self.entries.len() / 8);
+                }
+                self.entries.insert(place, entry);
+            }
         }
 
         let is_crowded = || self.entries.iter().filter(|other| other.day == day).count() > LISTED_PER_DAY_MAX;
@@ -110,7 +126,10 @@ impl Block {
             link,
             notes,
         };
-        Ok(Self { entries: entries.into_iter().map(entry).collect(), counted })
+        // A block is decoded to get its next entry.
+        let mut block = Self { entries: Vec::with_capacity(entries.len() + 1), counted };
+        block.entries.extend(entries.into_iter().map(entry));
+        Ok(block)
     }
 }
 

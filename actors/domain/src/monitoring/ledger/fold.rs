@@ -58,10 +58,16 @@ impl Ledger {
         self.folded
     }
 
-    /// The number of rows in memory.
+    /// The number of rows in memory, apart from those that [`Ledger::shed`] has kept.
     #[must_use]
     pub fn cached(&self) -> usize {
         self.rows.len()
+    }
+
+    /// An estimate of the memory of the rows that [`Ledger::shed`] has kept.
+    #[must_use]
+    pub fn kept_bytes(&self) -> usize {
+        self.rows.kept_bytes()
     }
 
     /// Whether a task in memory has an execution that has not ended, so that its rows will change again.
@@ -91,9 +97,15 @@ impl Ledger {
 
     /// Empties the memory. The source must return the changed rows from now on.
     pub fn take_changes(&mut self) -> Changes {
-        let mut changes = std::mem::take(&mut self.rows).into_changes();
+        let mut changes = self.shed(0);
         changes.push((Key::Folded, Some(codec::encode(&self.folded))));
         changes
+    }
+
+    /// As [`Ledger::take_changes`], but keeps the rows of open runs up to a limit. The changes are incomplete, so they
+    /// must not be stored without those of the next [`Ledger::take_changes`].
+    pub fn shed(&mut self, kept_bytes_max: usize) -> Changes {
+        self.rows.take_changes(kept_bytes_max)
     }
 
     /// Reads the ledger as it is at `now`.
@@ -293,6 +305,7 @@ impl Fold<'_> {
             row.pauses.retain(|pause| pause.through > now);
         }
         row.next = next;
+        self.rows.redefine(task);
         for predecessor in rules.chained().into_iter().flat_map(|after| &after.tasks) {
             self.task(*predecessor).successors.insert(task);
         }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use escapement_base::codec::{self, CodecError};
-use escapement_base::identifier::TaskId;
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_base::timestamp::Timestamp;
 use escapement_schedule::calendar::Calendar;
 use serde::de::DeserializeOwned;
@@ -14,8 +14,13 @@ use serde::de::DeserializeOwned;
 use super::PROBLEM_LISTED_FOR;
 use super::block::{Block, number_of};
 use super::entry::Day;
-use super::task::TaskRow;
+use super::task::{OpenRun, TaskRow};
 use super::waits::WaitRow;
+
+/// The memory of a row's strings and lists is at most about this many times their encoding.
+const DECODED_FACTOR: usize = 4;
+/// A map allocates room for this many entries at a time.
+const MAP_NODE_ENTRIES: usize = 11;
 
 /// The calendars by name, each with the person who saved it.
 pub(super) type Calendars = BTreeMap<Arc<str>, (Arc<str>, Arc<Calendar>)>;
@@ -137,7 +142,11 @@ impl Source for NoRows {
 }
 
 pub(super) fn load<T: DeserializeOwned>(source: &dyn Source, key: Key) -> Option<T> {
-    let decoded = codec::decode::<_, { codec::UNLIMITED }>("row of the ledger", &source.read(key)?);
+    decode(source, &source.read(key)?)
+}
+
+fn decode<T: DeserializeOwned>(source: &dyn Source, bytes: &[u8]) -> Option<T> {
+    let decoded = codec::decode::<_, { codec::UNLIMITED }>("row of the ledger", bytes);
     decoded.map_err(|error| source.report(error)).ok()
 }
 
@@ -146,18 +155,63 @@ fn load_block(source: &dyn Source, task: TaskId, number: u32) -> Block {
     source.read(Key::Block { period: number, task }).and_then(decode).unwrap_or_default()
 }
 
+fn encode_block(task: TaskId, number: u32, block: Block) -> (Key, Option<Vec<u8>>) {
+    (Key::Block { period: number, task }, block.encode(number))
+}
+
 /// A task's row, and the marks that it has in the source.
 #[derive(Debug)]
 struct CachedTask {
     row: Box<TaskRow>,
     is_marked: bool,
     deleted_at: Option<Timestamp>,
+    /// The length of the row in the source; `None` if the row is new, or has another definition.
+    stored_bytes: Option<usize>,
 }
 
 impl CachedTask {
-    fn of(row: Box<TaskRow>) -> Self {
-        Self { is_marked: row.needs_attention(), deleted_at: row.deleted_at, row }
+    fn of(row: Box<TaskRow>, stored_bytes: Option<usize>) -> Self {
+        Self { is_marked: row.needs_attention(), deleted_at: row.deleted_at, stored_bytes, row }
     }
+
+    fn load(source: &dyn Source, task: TaskId) -> Option<Self> {
+        let bytes = source.read(Key::Task(task))?;
+        Some(Self::of(decode(source, &bytes)?, Some(bytes.len())))
+    }
+
+    /// Estimates the memory of the row and its blocks. `None` if it has no open run, or its size is unknown.
+    fn open_bytes<'a>(&self, blocks: impl Iterator<Item = &'a Block>) -> Option<usize> {
+        if self.row.open.is_empty() {
+            return None;
+        }
+
+        let row = size_of::<KeptTask>() + size_of::<TaskRow>() + DECODED_FACTOR * self.stored_bytes?;
+        let runs =
+            self.row.open.len().next_multiple_of(MAP_NODE_ENTRIES) * size_of::<(ExecutionId, OpenRun)>();
+        Some(row + runs + blocks.map(Block::bytes).sum::<usize>())
+    }
+
+    fn encode(self, task: TaskId, changes: &mut Changes) {
+        let Self { row, is_marked, deleted_at, .. } = self;
+        changes.push((Key::Task(task), Some(codec::encode(&row))));
+        // In this order, because both marks may have the same key.
+        changes.extend(deleted_at.map(|at| (Key::Deleted { period: number_of(at), task }, None)));
+        changes.extend(
+            row.deleted_at.map(|at| (Key::Deleted { period: number_of(at), task }, Some(Vec::new()))),
+        );
+        if row.needs_attention() != is_marked {
+            changes.push((Key::Attention(task), (!is_marked).then(Vec::new)));
+        }
+    }
+}
+
+/// The changed rows of a task with an open run. They stay decoded, because the run's end changes them again.
+#[derive(Debug)]
+struct KeptTask {
+    task: CachedTask,
+    blocks: Vec<(u32, Block)>,
+    /// An estimate of their memory.
+    bytes: usize,
 }
 
 /// The rows that have changed since they were last taken.
@@ -174,20 +228,45 @@ pub(super) struct Rows {
     problems: BTreeSet<(u32, TaskId)>,
     /// The rows of [`Key::Waits`], each with whether the source has it.
     waits: BTreeMap<TaskId, (WaitRow, bool)>,
+    /// Tasks that are in neither `tasks` nor `blocks`. A record looks its task up many times, so those maps must stay small.
+    kept: BTreeMap<TaskId, KeptTask>,
+    kept_bytes: usize,
 }
 
 impl Rows {
+    /// The number of rows, apart from the kept ones.
     pub(super) fn len(&self) -> usize {
         let flags = self.absent.len() + self.created.len() + self.problems.len();
         self.tasks.len() + self.blocks.len() + self.waits.len() + flags
     }
 
+    pub(super) fn kept_bytes(&self) -> usize {
+        self.kept_bytes
+    }
+
     pub(super) fn cached_tasks(&self) -> impl Iterator<Item = (TaskId, &TaskRow)> {
-        self.tasks.iter().map(|(id, cached)| (*id, &*cached.row))
+        let kept = self.kept.iter().map(|(id, kept)| (id, &kept.task));
+        kept.chain(&self.tasks).map(|(id, cached)| (*id, &*cached.row))
+    }
+
+    /// Lets a kept task be changed again. Returns whether it was kept.
+    fn resume(&mut self, task: TaskId) -> bool {
+        let Some(kept) = self.kept.remove(&task) else { return false };
+        self.kept_bytes -= kept.bytes;
+        self.tasks.insert(task, kept.task);
+        self.blocks.extend(kept.blocks.into_iter().map(|(number, block)| ((task, number), block)));
+        true
+    }
+
+    /// Notes that a task's row may have any size now.
+    pub(super) fn redefine(&mut self, task: TaskId) {
+        if let Some(cached) = self.tasks.get_mut(&task) {
+            cached.stored_bytes = None;
+        }
     }
 
     pub(super) fn task(&self, source: &dyn Source, task: TaskId) -> Option<Cow<'_, TaskRow>> {
-        match self.tasks.get(&task) {
+        match self.tasks.get(&task).or_else(|| Some(&self.kept.get(&task)?.task)) {
             Some(cached) => Some(Cow::Borrowed(&cached.row)),
             None => load(source, Key::Task(task)).map(Cow::Owned),
         }
@@ -195,34 +274,42 @@ impl Rows {
 
     /// Loads a task's row for changes, and returns whether it has one.
     pub(super) fn has_task(&mut self, source: &dyn Source, task: TaskId) -> bool {
-        if self.tasks.contains_key(&task) {
+        if self.tasks.contains_key(&task) || self.resume(task) {
             return true;
         }
         if self.absent.contains(&task) {
             return false;
         }
 
-        let Some(row) = load::<Box<TaskRow>>(source, Key::Task(task)) else {
+        let Some(cached) = CachedTask::load(source, task) else {
             self.absent.insert(task);
             return false;
         };
-        self.tasks.insert(task, CachedTask::of(row));
+        self.tasks.insert(task, cached);
         true
     }
 
     /// A task's row, which is created if it is missing.
     pub(super) fn task_mut(&mut self, source: &dyn Source, task: TaskId) -> &mut TaskRow {
-        let mut stored = || if self.absent.remove(&task) { None } else { load(source, Key::Task(task)) };
-        &mut self.tasks.entry(task).or_insert_with(|| CachedTask::of(stored().unwrap_or_default())).row
+        if !self.has_task(source, task) {
+            self.absent.remove(&task);
+        }
+        &mut self.tasks.entry(task).or_insert_with(|| CachedTask::of(Box::default(), None)).row
     }
 
     pub(super) fn block(&self, source: &dyn Source, task: TaskId, number: u32) -> Cow<'_, Block> {
+        let kept = || Some(&self.kept.get(&task)?.blocks.iter().find(|(other, _)| *other == number)?.1);
         self.blocks
             .get(&(task, number))
+            .or_else(kept)
             .map_or_else(|| Cow::Owned(load_block(source, task, number)), Cow::Borrowed)
     }
 
     pub(super) fn block_mut(&mut self, source: &dyn Source, task: TaskId, at: Timestamp) -> &mut Block {
+        if !self.tasks.contains_key(&task) {
+            self.resume(task);
+        }
+
         let number = number_of(at);
         // Before its first occurrence a task has no block, so a one-time task needs no read.
         let is_new = || self.tasks.get(&task).is_some_and(|cached| cached.row.newest.is_none());
@@ -273,21 +360,40 @@ impl Rows {
         Some(at)
     }
 
-    pub(super) fn into_changes(self) -> Changes {
+    /// Takes the changes, except for the rows of open runs that fit into `kept_bytes_max`.
+    pub(super) fn take_changes(&mut self, kept_bytes_max: usize) -> Changes {
         let mut changes = Changes::with_capacity(self.len());
-        for (task, CachedTask { row, is_marked, deleted_at }) in self.tasks {
-            changes.push((Key::Task(task), Some(codec::encode(&row))));
-            // In this order, because both marks may have the same key.
-            changes.extend(deleted_at.map(|at| (Key::Deleted { period: number_of(at), task }, None)));
-            changes.extend(
-                row.deleted_at.map(|at| (Key::Deleted { period: number_of(at), task }, Some(Vec::new()))),
-            );
-            if row.needs_attention() != is_marked {
-                changes.push((Key::Attention(task), (!is_marked).then(Vec::new)));
-            }
+        while self.kept_bytes > kept_bytes_max
+            && let Some((task, kept)) = self.kept.pop_last()
+        {
+            self.kept_bytes -= kept.bytes;
+            kept.task.encode(task, &mut changes);
+            changes.extend(kept.blocks.into_iter().map(|(number, block)| encode_block(task, number, block)));
         }
+
+        let kept = std::mem::take(&mut self.kept);
+        let mut rows = std::mem::replace(self, Self { kept, kept_bytes: self.kept_bytes, ..Self::default() });
+        for (task, cached) in std::mem::take(&mut rows.tasks) {
+            let of_task = (task, 0)..=(task, u32::MAX);
+            let bytes = cached.open_bytes(rows.blocks.range(of_task.clone()).map(|(_, block)| block));
+            let Some(bytes) = bytes.filter(|bytes| self.kept_bytes + bytes <= kept_bytes_max) else {
+                cached.encode(task, &mut changes);
+                continue;
+            };
+            let blocks = rows.blocks.extract_if(of_task, |_, _| true);
+            let mut kept = KeptTask { task: cached, blocks: Vec::with_capacity(1), bytes };
+            kept.blocks.extend(blocks.map(|((_, number), block)| (number, block)));
+            self.kept_bytes += bytes;
+            self.kept.insert(task, kept);
+        }
+        rows.encode_others(&mut changes);
+        changes
+    }
+
+    /// Encodes all rows but those of tasks.
+    fn encode_others(self, changes: &mut Changes) {
         for ((task, number), block) in self.blocks {
-            changes.push((Key::Block { period: number, task }, block.encode(number)));
+            changes.push(encode_block(task, number, block));
         }
         for (task, at) in self.created {
             changes.push((Key::Created(task), at.as_ref().map(codec::encode)));
@@ -303,7 +409,6 @@ impl Rows {
         if let Some(calendars) = self.calendars {
             changes.push((Key::Calendars, (!calendars.is_empty()).then(|| codec::encode(&calendars))));
         }
-        changes
     }
 }
 

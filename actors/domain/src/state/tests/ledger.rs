@@ -74,6 +74,20 @@ impl World {
         (whole, stored)
     }
 
+    /// The ledger that has shed its rows after each record, and those rows.
+    fn shed(&self, kept_bytes_max: usize) -> (Ledger, Stored) {
+        let mut ledger = Ledger::default();
+        let mut stored = Stored::default();
+        for record in self.records.iter().filter(|record| record.header.tenant == self.tenant()) {
+            ledger.fold(record, &stored);
+            stored
+                .0
+                .extend(ledger.shed(kept_bytes_max).into_iter().map(|(key, value)| (key.to_bytes(), value)));
+            assert!(ledger.kept_bytes() <= kept_bytes_max);
+        }
+        (ledger, stored)
+    }
+
     /// Folds in memory and through stored rows, which must agree.
     pub(super) fn ledger_of(&self, task: TaskId) -> (TaskDays, Standing) {
         let (whole, stored) = self.folded();
@@ -87,6 +101,8 @@ impl World {
         };
         let found = read(&whole, &NoRows);
         assert_eq!(found, read(&Ledger::open(&stored), &stored));
+        let (keeping, shed) = self.shed(usize::MAX);
+        assert_eq!(found, read(&keeping, &shed));
         assert_eq!(
             stored.read(Key::Attention(task)).is_some(),
             whole.reader(&NoRows, now).cached_tasks(true).contains(&task)
@@ -502,6 +518,23 @@ fn deleting_a_paused_task_keeps_the_nights_of_its_pause() {
 
     world.now = 9 * DAY;
     assert_eq!(world.verdicts(task), "excused excused");
+}
+
+#[test]
+fn the_rows_of_open_runs_stay_decoded_within_a_limit_until_the_runs_end() {
+    let mut world = World::with_worker(8);
+    let tasks = [1, 2, 3].map(|number| world.create(number, &daily(), Some(DAY)));
+    world.reach_day(1, &tasks);
+    let kept = |world: &World, bytes_max| {
+        let (ledger, stored) = world.shed(bytes_max);
+        ledger.reader(&stored, Timestamp(world.now)).cached_tasks(false).len()
+    };
+
+    let all_bytes = world.shed(usize::MAX).0.kept_bytes();
+    assert_eq!([all_bytes, all_bytes / 2, 0].map(|bytes_max| kept(&world, bytes_max)), [3, 1, 0]);
+
+    world.complete_open(tasks[0]);
+    assert_eq!(kept(&world, usize::MAX), 2);
 }
 
 #[test]
