@@ -34,6 +34,9 @@ pub use escapement_history::projection::{
     StepRounds, StreamPage, TaskPredicate, UNDIGESTED_EVENTS_MAX, WorkflowRow,
 };
 
+/// The cost of reading one event through its task's stream, in sequential reads.
+pub(crate) const STREAM_COST: u64 = 16;
+
 /// Why this node cannot read history. Use another node.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {

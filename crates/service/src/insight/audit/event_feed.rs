@@ -136,21 +136,36 @@ impl EventFeed {
         };
         let deps = &self.service.deps;
         self.service.await_folded(deps.replica.applied()).await?;
+        while let Some(task) = self.filter.task {
+            let audit = self.service.audit_service();
+            let backlog = audit.task_backlog(tenant, task, self.after, EVENTS_PER_BATCH).await?;
+            let Some((records, through)) = backlog else { break };
+            self.after = through;
+            let matching = self.matching(records.into_iter().map(Arc::new));
+            if !matching.is_empty() {
+                return Ok((matching, true));
+            }
+            tokio::task::yield_now().await;
+        }
         loop {
             let (records, has_more) = self.tail.after(self.after, |after| {
                 let query = EventQuery { after, limit: EVENTS_PER_BATCH, from: None, to: None };
                 deps.read_models.events(tenant, &query)
             })?;
             self.after = records.last().map_or(self.after, |last| last.header.sequence);
-            let names = self.service.names_for(&self.caller);
-            let wanted = records.into_iter().filter(|record| self.wants(record));
-            let matching =
-                Vec::from_iter(wanted.map(|record| names.redacted(&record).map_or(record, Arc::new)));
+            let matching = self.matching(records);
             if !matching.is_empty() || !has_more {
                 return Ok((matching, has_more));
             }
             tokio::task::yield_now().await;
         }
+    }
+
+    /// The records that the subscriber receives, redacted for it.
+    fn matching(&self, records: impl IntoIterator<Item = Arc<Record>>) -> Vec<Arc<Record>> {
+        let names = self.service.names_for(&self.caller);
+        let wanted = records.into_iter().filter(|record| self.wants(record));
+        Vec::from_iter(wanted.map(|record| names.redacted(&record).map_or(record, Arc::new)))
     }
 
     fn wants(&self, record: &Record) -> bool {

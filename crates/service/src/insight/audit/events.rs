@@ -13,7 +13,7 @@ use super::AuditService;
 use crate::context::caller::{Caller, may_audit};
 use crate::context::error::ServiceError;
 use crate::context::lookups::first_position;
-use crate::context::read_models::{EventPage, EventQuery, StreamPage};
+use crate::context::read_models::{EventPage, EventQuery, STREAM_COST, StreamPage};
 
 impl<'a> AuditService<'a> {
     /// Returns a task's events after a position in its stream, oldest first. Also works for deleted tasks.
@@ -76,6 +76,30 @@ impl<'a> AuditService<'a> {
         }
     }
 
+    /// A page of a task's events after a sequence, and the sequence up to which the task has no others. Returns `None`
+    /// if the task is deleted, or if reading the tenant's events costs less.
+    pub(super) async fn task_backlog(
+        self,
+        tenant: TenantId,
+        task: TaskId,
+        after: u64,
+        limit: usize,
+    ) -> Result<Option<(Vec<Record>, u64)>, ServiceError> {
+        let replica = &self.deps.replica;
+        let (head, last, applied) = replica.read(|state| {
+            let last = state.tenants().get(tenant.0 as usize).map_or(0, |tenant| tenant.head.sequence);
+            (state.task(tenant, task).map(|task| task.stream), last, replica.applied())
+        });
+        let backlog = last.saturating_sub(after);
+        if backlog <= limit as u64 || head.is_none_or(|head| head.length >= backlog / STREAM_COST) {
+            return Ok(None);
+        }
+
+        self.await_folded(applied).await?;
+        let page = self.events_of(tenant, task, head, &EventQuery { after, limit, from: None, to: None })?;
+        Ok(Some((page.records, page.next.unwrap_or(last))))
+    }
+
     /// Applies a query of the tenant's log to one task's events.
     fn events_of(
         self,
@@ -109,5 +133,48 @@ impl<'a> AuditService<'a> {
     pub fn tenant_name(self, number: TenantId) -> Arc<str> {
         let name = self.deps.replica.read(|state| state.tenant_name(number).cloned());
         name.unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use escapement_security::Role;
+    use serde_json::json;
+
+    use super::*;
+    use crate::insight::audit::event_feed::FeedFilter;
+    use crate::testing::{TestNode, caller};
+
+    async fn create(node: &TestNode, author: &Caller, name: &str) -> TaskId {
+        let trigger = json!({ "type": "interval", "every": "1h" });
+        let action = json!({ "type": "builtin", "operation": "noop" });
+        let task = json!({ "name": name, "trigger": trigger, "action": action }).to_string();
+        let tasks = node.service.task_service();
+        let checked = tasks.check_new(author, escapement_formats::json::parse(task.as_bytes()).unwrap(), "");
+        tasks.create_task(author, checked.unwrap()).await.unwrap().id
+    }
+
+    #[actix_web::test]
+    async fn a_feed_catches_up_with_one_task_through_its_stream() {
+        let node = TestNode::newest();
+        let ada = caller("ada", "acme", &[Role::Admin]);
+        let task = create(&node, &ada, "wanted").await;
+        for number in 0..1_200 {
+            if number == 600 {
+                node.advance(3_600_000);
+                node.fire(task, None);
+            }
+            create(&node, &ada, &format!("other-{number}")).await;
+        }
+        let audit = node.service.audit_service();
+        let own = audit.task_events(&ada, task, 0, 100).await.unwrap().records;
+        assert!(own.len() > 1, "{own:?}");
+
+        let filter = FeedFilter { task: Some(task), ..FeedFilter::default() };
+        let mut feed = audit.event_feed(&ada, filter, Some(0)).await.unwrap();
+        let (received, _) = feed.read().await.unwrap();
+        assert_eq!(Vec::from_iter(received.into_iter().map(Arc::unwrap_or_clone)), own);
+        assert_eq!(feed.seen(), audit.last_event("acme"));
+        assert_eq!(feed.read().await.unwrap(), (Vec::new(), false));
     }
 }

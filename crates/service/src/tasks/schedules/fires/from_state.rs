@@ -27,7 +27,7 @@ use escapement_schedule::calendar::Calendar;
 
 use super::{FIRES_MAX, PAGE, Reconciliation, Source, refused};
 use crate::context::error::ServiceError;
-use crate::context::read_models::EventQuery;
+use crate::context::read_models::{EventQuery, STREAM_COST};
 use crate::tasks::schedules::ScheduleService;
 use crate::tasks::schedules::explanation::unchanged_since;
 
@@ -35,8 +35,6 @@ use crate::tasks::schedules::explanation::unchanged_since;
 const FULL_READS_MIN: u64 = 200;
 /// One more task may be read in full per this many events in the log.
 const EVENTS_PER_FULL_READ: u64 = 2_000;
-/// The cost of reading one event through its task's stream, in sequential reads.
-const STREAM_COST: u64 = 16;
 /// Definitions decoded before yielding.
 const TASKS_PER_TURN: usize = 2_048;
 
