@@ -24,7 +24,9 @@ impl EventLog {
         if let BlockStore::Segments(segments) = &self.stored {
             segments.erase(tenant, deletion).map_err(Failure::Files)?;
         }
-        self.cache.lock().blocks.retain(|(owner, _), _| *owner != tenant);
+        let mut cache = self.cache.lock();
+        cache.blocks.retain(|(owner, _), _| *owner != tenant);
+        cache.links.retain(|(owner, _), _| *owner != tenant);
         Ok(())
     }
 

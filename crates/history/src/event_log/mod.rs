@@ -43,8 +43,8 @@ use std::sync::Arc;
 use block::BlockReader;
 use chain::{Chain, Flushing};
 use escapement_base::collecting::CollectTree as _;
-use escapement_base::identifier::TenantId;
-use escapement_domain::messages::record::{ChainHead, Record};
+use escapement_base::identifier::{TaskId, TenantId};
+use escapement_domain::messages::record::{ChainHead, Record, StreamLink};
 use parking_lot::{Mutex, RwLock};
 use segments::Segments;
 use stored::BlockStore;
@@ -104,6 +104,8 @@ struct Chains {
 struct Cache {
     blocks: BTreeMap<(TenantId, u64), CachedBlock>,
     order: VecDeque<(TenantId, u64)>,
+    /// The task and the stream link of records that a walk has passed, by tenant and sequence.
+    links: BTreeMap<(TenantId, u64), (TaskId, StreamLink)>,
 }
 
 /// The sequence of a block's last record, and its bytes.

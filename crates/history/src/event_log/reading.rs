@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use escapement_base::identifier::TenantId;
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_base::timestamp::{LogTime, Timestamp};
-use escapement_domain::messages::record::{Hash, Record};
+use escapement_domain::messages::record::{Hash, Record, StreamLink};
 
 use super::EventLog;
 use super::block::{self, BlockReader};
@@ -15,6 +15,8 @@ use crate::persistence::failure::{HashChainError, HashChainErrorKind};
 
 /// Bytes of event bodies in one page: it ends early when they are large.
 const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Number of stream links cached, which take about a megabyte.
+const CACHED_LINKS: usize = 8_192;
 /// The least that a compact block counts towards a response's limit. It bounds the work of the receiver.
 const COMPACT_BYTES_MIN: usize = block::BLOCK_BYTES_MAX / 4;
 
@@ -55,6 +57,32 @@ impl EventLog {
         let mut walk = block.walk()?;
         walk.skip_to(sequence)?;
         walk.next().ok_or_else(missing)?.map(Some)
+    }
+
+    /// The task of a record and its link in that task's stream, if it has one.
+    ///
+    /// Links are cached, because a search in a stream passes the same records at each step, and they usually lie in
+    /// more blocks than the cache of blocks holds.
+    pub(crate) fn stream_link(
+        &self,
+        tenant: TenantId,
+        sequence: u64,
+    ) -> Result<Option<(TaskId, StreamLink)>, HashChainError> {
+        let cached = self.cache.lock().links.get(&(tenant, sequence)).copied();
+        if cached.is_some() {
+            return Ok(cached);
+        }
+
+        let missing = || HashChainError::new(tenant, sequence, HashChainErrorKind::Missing);
+        let record = self.record(tenant, sequence)?.ok_or_else(missing)?;
+        let Some(link) = record.event.task().zip(record.header.stream) else { return Ok(None) };
+
+        let mut cache = self.cache.lock();
+        if cache.links.len() >= CACHED_LINKS {
+            cache.links.clear();
+        }
+        cache.links.insert((tenant, sequence), link);
+        Ok(Some(link))
     }
 
     /// Visits the bodies of the records with these ascending sequences, each with its position among them. Pruned records

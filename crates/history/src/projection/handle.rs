@@ -22,7 +22,9 @@ use super::executions::{decode, load, remove_row};
 use super::listing::{ExecutionPage, ExecutionQuery, list};
 use super::pipeline::Runner;
 use super::statistics::Statistics;
-use super::streams::{StreamPage, stored_at_or_after, stored_first_after, stored_last, walk_back};
+use super::streams::{
+    StreamPage, first_unpruned, stored_at_or_after, stored_first_after, stored_last, walk_back,
+};
 use super::task_retention::is_kept_for_caller;
 use super::{ledger_follower, parameters, rollup_cache, summaries};
 use crate::event_log::{EventLog, EventPage};
@@ -283,9 +285,8 @@ impl Projections {
         let stored = stored_first_after(&*self.0.storage, tenant, task, begin)?;
         let notes = pending.into_iter().chain(stored).filter(|note| note.length <= head.length);
         let from = notes.min_by_key(|note| note.length).unwrap_or(head);
-        let first = walk_back(&self.0.log, tenant, task, from, 0, u64::MAX)?;
-        let first = first.first().and_then(|record| record.header.stream);
-        Ok(first.map_or(head.length, |link| link.position - 1))
+        let first = first_unpruned(&self.0.log, tenant, task, from)?;
+        Ok(first.map_or(head.length, |position| position - 1))
     }
 
     /// Returns the last indexed position in a task's stream. For a deleted task that is its deletion, the end

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use escapement_base::identifier::{TaskId, TenantId};
 use escapement_domain::messages::event::Event;
-use escapement_domain::messages::record::Record;
+use escapement_domain::messages::record::{Record, StreamLink};
 use escapement_domain::tasks::state::Stream;
 
 use super::sparse_index::{self, Mark};
@@ -180,22 +180,53 @@ pub(super) fn walk_back(
     through: u64,
 ) -> Result<Vec<Record>, HashChainError> {
     let mut records = Vec::new();
-    let mut position = from.length;
-    let mut sequence = from.last;
+    let mut at = from;
     let begin = log.begin(tenant).sequence;
-    while position > after && sequence > begin {
-        let error = |kind| HashChainError::new(tenant, sequence, kind);
-        let record = log.record(tenant, sequence)?.ok_or_else(|| error(HashChainErrorKind::Missing))?;
-        let link = record.header.stream.filter(|link| link.position == position);
-        let Some(link) = link.filter(|_| record.event.task() == Some(task)) else {
-            return Err(error(HashChainErrorKind::Unthreaded { position }));
-        };
-        if position <= through {
+    while at.length > after && at.last > begin {
+        let link = if at.length > through {
+            log.stream_link(tenant, at.last)?
+        } else {
+            let missing = || HashChainError::new(tenant, at.last, HashChainErrorKind::Missing);
+            let record = log.record(tenant, at.last)?.ok_or_else(missing)?;
+            let link = record.event.task().zip(record.header.stream);
             records.push(record);
-        }
-        position -= 1;
-        sequence = link.previous;
+            link
+        };
+        at = step_back(tenant, task, at, link)?;
     }
     records.reverse();
     Ok(records)
+}
+
+/// Walks a task's stream backwards to its first unpruned record, and returns that record's position.
+pub(super) fn first_unpruned(
+    log: &EventLog,
+    tenant: TenantId,
+    task: TaskId,
+    from: Stream,
+) -> Result<Option<u64>, HashChainError> {
+    let mut first = None;
+    let mut at = from;
+    let begin = log.begin(tenant).sequence;
+    while at.length > 0 && at.last > begin {
+        first = Some(at.length);
+        at = step_back(tenant, task, at, log.stream_link(tenant, at.last)?)?;
+    }
+    Ok(first)
+}
+
+/// A stream without its last record, which has this task and link.
+fn step_back(
+    tenant: TenantId,
+    task: TaskId,
+    stream: Stream,
+    link: Option<(TaskId, StreamLink)>,
+) -> Result<Stream, HashChainError> {
+    let position = stream.length;
+    match link {
+        Some((owner, link)) if owner == task && link.position == position => {
+            Ok(Stream { length: position - 1, last: link.previous })
+        }
+        _ => Err(HashChainError::new(tenant, stream.last, HashChainErrorKind::Unthreaded { position })),
+    }
 }

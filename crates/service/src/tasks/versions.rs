@@ -1,6 +1,7 @@
 //! The version history of a task's definition, read from its events.
 
-use std::ops::ControlFlow;
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
 use escapement_base::identifier::{TaskId, TenantId};
@@ -20,8 +21,8 @@ use crate::context::error::ServiceError;
 use crate::context::lookups::first_position;
 use crate::context::read_models::{ExecutionQuery, Mark, StreamPage};
 
-/// Events read per batch while searching for one that has a version.
-const SCAN_BATCH: usize = 32;
+/// The most events read per batch while searching for one that has a version.
+const SCAN_BATCH_MAX: usize = 32;
 /// A task with up to this many events is searched without the index of changes.
 pub(crate) const SHORT_STREAM_MAX: u64 = 1_024;
 /// The latest changes of a task among which a version is looked up.
@@ -63,9 +64,15 @@ impl<'a> TaskService<'a> {
         let head = self.stream_head(task.tenant, id).await?;
         let sees_secrets = caller.may_change_task(&task).is_ok();
         let newest = newest.map_or(task.version, |newest| newest.min(task.version));
+        let oldest = newest.saturating_sub(u32::try_from(limit).unwrap_or(u32::MAX)) + 1;
+        let indexed = self.indexed_updates(task.tenant, id, head, oldest..=newest)?;
         let mut found = Vec::new();
-        for version in (1..=newest).rev().take(limit) {
-            let Some(mut known) = self.stored_version(task.tenant, id, head, version)? else { break };
+        for version in (oldest..=newest).rev() {
+            let known = match indexed.get(&version) {
+                Some(update) => read(update)?,
+                None => self.searched_version(task.tenant, id, head, version)?,
+            };
+            let Some(mut known) = known else { break };
             if !sees_secrets {
                 known.concealed = Concealed::take_from(&mut known.definition);
             }
@@ -100,36 +107,53 @@ impl<'a> TaskService<'a> {
         head: Option<Stream>,
         version: u32,
     ) -> Result<Option<DefinitionVersion>, ServiceError> {
-        // The search below reads on until an event states its version, which none does while a backlog drains.
-        if version > 1
-            && head.is_none_or(|head| head.length > SHORT_STREAM_MAX)
-            && let Some(update) = self.indexed_update(tenant, id, version)?
-        {
-            return read(&update);
+        match self.indexed_updates(tenant, id, head, version..=version)?.get(&version) {
+            Some(update) => read(update),
+            None => self.searched_version(tenant, id, head, version),
         }
+    }
 
+    /// Finds a version by a binary search in the task's stream.
+    fn searched_version(
+        self,
+        tenant: TenantId,
+        id: TaskId,
+        head: Option<Stream>,
+        version: u32,
+    ) -> Result<Option<DefinitionVersion>, ServiceError> {
         let stream = |after, limit| Ok(self.deps.read_models.stream(tenant, id, head, after, limit)?);
         let position = first_position(|before| has_begun(version, before, stream))?;
         let found = stream(position, 1)?.records.first().map(read).transpose()?.flatten();
         Ok(found.filter(|found| found.version == version))
     }
 
-    /// The event of a version, if it is recent and the index of changes has it.
-    fn indexed_update(
+    /// The events of some versions of a busy task, as far as they are recent and the index of changes has them.
+    ///
+    /// A search in its stream reads on until an event states its version, which none does while a backlog drains.
+    fn indexed_updates(
         self,
         tenant: TenantId,
         id: TaskId,
-        wanted: u32,
-    ) -> Result<Option<Record>, ServiceError> {
-        let mut found = None;
+        head: Option<Stream>,
+        wanted: RangeInclusive<u32>,
+    ) -> Result<BTreeMap<u32, Record>, ServiceError> {
+        let mut found = BTreeMap::new();
+        // The first version is no update.
+        let oldest = (*wanted.start()).max(2);
+        if *wanted.end() < oldest || head.is_some_and(|head| head.length <= SHORT_STREAM_MAX) {
+            return Ok(found);
+        }
+
         let mut examined = 0;
         let mark = Mark::ChangeOf(Subject::Task(id));
         self.each_marked(tenant, &mark, 0..u64::MAX, true, &mut |record| {
             examined += 1;
-            if matches!(record.event, Event::TaskUpdated { version, .. } if version == wanted) {
-                found = Some(record);
+            if let Event::TaskUpdated { version, .. } = record.event
+                && wanted.contains(&version)
+            {
+                found.entry(version).or_insert(record);
             }
-            let is_done = found.is_some() || examined == INDEXED_CHANGES_MAX;
+            let is_done = found.contains_key(&oldest) || examined == INDEXED_CHANGES_MAX;
             Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
         Ok(found)
@@ -157,8 +181,11 @@ fn has_begun(
 ) -> Result<bool, ServiceError> {
     let mut after = before;
     let mut is_next = true;
+    // One of the next few events usually answers, and each may lie in another block.
+    let mut batch = 1;
     loop {
-        let page = stream(after, SCAN_BATCH)?;
+        let page = stream(after, batch)?;
+        batch = SCAN_BATCH_MAX.min(2 * batch);
         for record in &page.records {
             match &record.event {
                 // A restored task is created again, and continues its versions.
