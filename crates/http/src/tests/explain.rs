@@ -129,6 +129,26 @@ async fn earlier_definitions_and_deleted_tasks_are_explained() {
     assert_eq!(explain(&api, &task, None).await["schedule"], "every 1d");
 }
 
+#[actix_web::test]
+async fn an_occurrence_after_many_versions_is_explained() {
+    let api = Api::start();
+    api.node.worker(Programs::Any);
+    let task = api.create(interval("hourly", "1h")).await;
+    let path = format!("/api/scheduled-tasks/{}", text(&task, "id"));
+    for version in 2..=31 {
+        if version == 31 {
+            // A change after the occurrence makes the explanation read all versions.
+            api.node.advance(3_600_000);
+            api.node.fire(id(&task), Some(hour(2)));
+            api.node.advance(60_000);
+        }
+        let changed = with(interval("hourly", "1h"), json!({ "description": format!("version {version}") }));
+        api.send_as_admin(ApiRequest::of(Method::PUT, &path).json(&changed)).await.expect(200);
+    }
+
+    check(&explain(&api, &task, Some(hour(1))).await, "on_time", "execution");
+}
+
 /// An hourly task: a calendar blocks 14:00, 15:00 is skipped, and 16:00 is moved to 16:30.
 async fn with_manual_changes(api: &Api) -> (Value, String) {
     let lunch = json!({ "windows": ["14:00-15:00"] });

@@ -29,7 +29,7 @@ use escapement_schedule::{BusinessClock, DisplayedInstant, LocalClock};
 use escapement_security::Permission;
 
 use super::ScheduleService;
-use super::fires::{Source, calendars_unchanged_since};
+use super::fires::{FIRES_MAX, Source, calendars_unchanged_since};
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 use crate::context::lookups::first_position;
@@ -39,8 +39,6 @@ use crate::tasks::wait_reasons::{Wait, waits};
 
 /// Maximum executions read for one scheduled time. Backfills of it are few.
 const PAGE: usize = 100;
-/// Maximum occurrences in the ledger. Only one is requested.
-const OCCURRENCES_MAX: usize = 16;
 
 /// The explanation of a task.
 #[derive(Clone, Debug)]
@@ -80,6 +78,23 @@ struct TaskOccurrence {
     tenant: TenantId,
     id: TaskId,
     at: Timestamp,
+}
+
+impl TaskOccurrence {
+    /// Feeds a record to the ledger, and breaks if it settles the occurrence.
+    fn feed(
+        self,
+        ledger: &mut FireReconciler,
+        history: &mut Option<TaskHistory>,
+        record: &Record,
+    ) -> Result<ControlFlow<()>, ServiceError> {
+        ledger.take(record).map_err(|error| ServiceError::internal(error.to_string()))?;
+        if record.event.task() != Some(self.id) {
+            return Ok(ControlFlow::Continue(()));
+        }
+        note(history, record, self.at)?;
+        Ok(if settles(&record.event, self.at) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    }
 }
 
 /// A task's state at one point in time, according to its events.
@@ -182,8 +197,8 @@ impl<'a> ScheduleService<'a> {
     }
 
     /// Reads the events that determine an occurrence's outcome. If the task is unchanged and the result is
-    /// consistent, these are its events since that time, otherwise all its events. If it uses calendars that
-    /// may have changed, they are all of the tenant's events.
+    /// consistent, these are its events since that time, otherwise all its events. If those of its calendars
+    /// cannot be found, they are all of the tenant's events.
     async fn history(
         self,
         tenant: TenantId,
@@ -200,7 +215,8 @@ impl<'a> ScheduleService<'a> {
         let stream = Source::Task(id, head);
         let range = Range { from: at, to: Timestamp(at.0 + 1) };
         let occurrence = TaskOccurrence { tenant, id, at };
-        let new = || FireReconciler::new(range, Some(id), OCCURRENCES_MAX);
+        // Only one occurrence is requested, but each earlier version of the task counts towards the limit too.
+        let new = || FireReconciler::new(range, Some(id), FIRES_MAX);
         if let Some((mut ledger, history)) =
             task.map(|task| self.assumed(new(), task, at)).transpose()?.flatten()
         {
@@ -226,8 +242,8 @@ impl<'a> ScheduleService<'a> {
             self.feed_ledger(&mut ledger, &mut history, occurrence, Source::Tenant, seed.after).await?;
             return self.close(ledger, history);
         }
-        self.feed_ledger(&mut ledger, &mut history, occurrence, stream, 0).await?;
-        if ledger.names_calendars() {
+        let take = |record: &Record| occurrence.feed(&mut ledger, &mut history, record);
+        if !self.read_with_calendars(tenant, id, head, take).await? {
             ledger = new();
             history = None;
             self.feed_ledger(&mut ledger, &mut history, occurrence, Source::Tenant, 0).await?;
@@ -269,16 +285,7 @@ impl<'a> ScheduleService<'a> {
         source: Source,
         after: u64,
     ) -> Result<(), ServiceError> {
-        let TaskOccurrence { tenant, id, at } = occurrence;
-        self.read(tenant, source, after, |record| {
-            ledger.take(record).map_err(|error| ServiceError::internal(error.to_string()))?;
-            if record.event.task() != Some(id) {
-                return Ok(ControlFlow::Continue(()));
-            }
-            note(history, record, at)?;
-            Ok(if settles(&record.event, at) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        })
-        .await
+        self.read(occurrence.tenant, source, after, |record| occurrence.feed(ledger, history, record)).await
     }
 
     fn close(

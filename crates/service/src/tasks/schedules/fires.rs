@@ -9,6 +9,7 @@ mod from_state;
 mod hosts;
 #[cfg(test)]
 mod model;
+mod task_events;
 mod timers;
 
 use std::collections::VecDeque;
@@ -41,7 +42,7 @@ const PAGE: usize = 1_000;
 /// Reconciliations cached for pagination.
 const CACHED_RECONCILIATIONS: usize = 4;
 /// Maximum occurrences per range.
-const FIRES_MAX: usize = 100_000;
+pub(super) const FIRES_MAX: usize = 100_000;
 
 /// Selects occurrences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -209,8 +210,8 @@ impl<'a> ScheduleService<'a> {
         Ok(Reconciliation { as_of, fires: ledger.close(as_of).map_err(refused)? })
     }
 
-    /// Feeds one task's events to the ledger, or all of the tenant's if any version of the task uses
-    /// calendars.
+    /// Feeds one task's events to the ledger, with those of its calendars. If these cannot be found, it feeds
+    /// all of the tenant's.
     async fn feed_task_events(
         self,
         ledger: &mut FireReconciler,
@@ -221,21 +222,17 @@ impl<'a> ScheduleService<'a> {
         if self.deps.read_models.begin(tenant).sequence > 0 {
             return self.feed_tenant_events(ledger, tenant).await;
         }
-        let source = Source::Task(task, self.stream_head(tenant, task).await?);
+        let head = self.stream_head(tenant, task).await?;
         let mut known = false;
         let take = |record: &Record| {
             known = true;
             ledger.take(record).map_err(refused).map(ControlFlow::Continue)
         };
-        self.read(tenant, source, 0, take).await?;
-        if !known {
-            return Err(ServiceError::NoSuchTask);
-        }
-        if ledger.names_calendars() {
+        if !self.read_with_calendars(tenant, task, head, take).await? {
             *ledger = fresh;
-            self.feed_tenant_events(ledger, tenant).await?;
+            return self.feed_tenant_events(ledger, tenant).await;
         }
-        Ok(())
+        if known { Ok(()) } else { Err(ServiceError::NoSuchTask) }
     }
 
     async fn feed_tenant_events(

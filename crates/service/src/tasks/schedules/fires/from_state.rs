@@ -82,12 +82,13 @@ impl ScheduleService<'_> {
         let as_of = self.now();
         let relevant = self.relevant_records(tenant, after, range)?;
         let cost: u64 = relevant.iter().map(|records| records.end - records.start).sum();
-        let is_stream_better = |task: &Task| {
-            pruned_through == 0 && task.rules.calendars.is_empty() && task.stream.length < cost / STREAM_COST
+        let is_stream_better = |task: &Task| -> Result<bool, ServiceError> {
+            let is_short = pruned_through == 0 && task.stream.length < cost / STREAM_COST;
+            Ok(is_short && self.are_indexed(tenant, &task.rules.calendars)?)
         };
         let candidates = match &one {
             None => self.candidates(&tasks, tenant, range).await,
-            Some(Some(task)) if !is_stream_better(task) => vec![task],
+            Some(Some(task)) if !is_stream_better(task)? => vec![task],
             Some(_) => return Ok(None),
         };
         let mut partial = PartialLedger::new(tasks.clone(), range, only);
