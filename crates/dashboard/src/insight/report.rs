@@ -124,8 +124,9 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
         if found.label.is_empty() { String::new() } else { format!("&label={}", encoded(&found.label)) };
     let total = &found.now.total;
     let reports = visitor.call.service.report_service();
-    let verdicts = reports.verdicts(&visitor.caller, found.now.range, found.selector.clone()).await?;
-    let earlier = reports.verdicts(&visitor.caller, found.before.range, found.selector.clone()).await?;
+    let (verdicts, earlier) = reports
+        .compare_verdicts(&visitor.caller, found.now.range, found.before.range, found.selector.clone())
+        .await?;
     let headline: String = match total.success_rate() {
         None => "No executions finished".into(),
         rate => format!(
@@ -136,12 +137,9 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
     };
     let before = match found.before.total.success_rate() {
         None => String::new(),
-        rate => format!(
-            " It was {} the {} before{}.",
-            format_rate(rate),
-            unit.to_lowercase(),
-            beside(&earlier.total)
-        ),
+        rate => {
+            format!(" It was {} the {} before{}.", format_rate(rate), unit.to_lowercase(), beside(&earlier))
+        }
     };
     let tasks = found.now.tasks.iter().map(|(task, ..)| *task).collect();
     let before_by_task = reports.statistics_of(&visitor.caller, &tasks, found.before.range).await?;
@@ -253,8 +251,7 @@ impl Line {
 pub(crate) async fn csv(visitor: Visitor) -> Page {
     let found = count(&visitor, None).await?;
     let reports = visitor.call.service.report_service();
-    let verdicts = reports.verdicts(&visitor.caller, found.now.range, found.selector).await?;
-    let table = reports.csv(&visitor.caller, &verdicts.complete(found.now)).await?;
+    let table = reports.csv(&visitor.caller, found.now, found.selector).await?;
     Ok(file(PERIODS[found.index].0).body(table))
 }
 

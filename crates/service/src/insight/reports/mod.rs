@@ -25,7 +25,7 @@ use self::compliance::Compliance;
 use self::statistics::{ExecutionAggregates, Statistics, StatisticsQuery};
 use self::step_retries::StepRetriesByTask;
 use self::verdicts::{PeriodVerdicts, beside};
-use crate::context::read_models::{QUARTER_HOUR, UNDIGESTED_EVENTS_MAX};
+use crate::context::read_models::{QUARTER_HOUR, TimeWindow, UNDIGESTED_EVENTS_MAX};
 use crate::{Caller, LargeRead, Service, ServiceError};
 
 crate::context::feature::feature_service! {
@@ -89,6 +89,40 @@ impl ReportQuery {
     fn from(&self) -> Timestamp {
         self.to.minus(self.period)
     }
+
+    /// The statistics of the selected tasks in any range.
+    async fn statistics(
+        &self,
+        service: &Service,
+        caller: &Caller,
+        (from, to): TimeWindow,
+        step: Option<Span>,
+        tasks: Option<usize>,
+    ) -> Result<Statistics, ServiceError> {
+        let query = StatisticsQuery { from, to, step, task: None, label: self.label.clone(), tasks };
+        let found = service.report_service().statistics(caller, &query).await?;
+        found.ok_or_else(|| ServiceError::internal("the step of a report is not whole quarters of an hour"))
+    }
+
+    /// The statistics of the report's period, with the names of deleted tasks.
+    async fn current_statistics(
+        &self,
+        service: &Service,
+        caller: &Caller,
+    ) -> Result<Statistics, ServiceError> {
+        let range = (self.from(), self.to);
+        let mut found = self.statistics(service, caller, range, Some(self.step()), None).await?;
+        for (task, name, _) in
+            found.tasks.iter_mut().filter(|(_, name, _)| name.is_none()).take(DELETED_NAMES_MAX)
+        {
+            *name = service
+                .task_service()
+                .name_of_deleted(caller, *task)?
+                .map(|name| format!("{name} (deleted)"));
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(found)
+    }
 }
 
 impl Report {
@@ -99,35 +133,17 @@ impl Report {
     #[boxed]
     pub async fn make(service: &Service, caller: &Caller, query: ReportQuery) -> Result<Self, ServiceError> {
         let _turn = service.take_turn(caller, LargeRead::Report).await;
-        let from = query.from();
-        let to = query.to;
-        let count = async |from: Timestamp, to: Timestamp, step: Option<Span>, tasks: Option<usize>| {
-            let counted = StatisticsQuery { from, to, step, task: None, label: query.label.clone(), tasks };
-            let found = service.report_service().statistics(caller, &counted).await?;
-            found.ok_or_else(|| {
-                ServiceError::internal("the step of a report is not whole quarters of an hour")
-            })
-        };
-        let mut now = count(from, to, Some(query.step()), None).await?;
-        for (task, name, _) in
-            now.tasks.iter_mut().filter(|(_, name, _)| name.is_none()).take(DELETED_NAMES_MAX)
-        {
-            *name = service
-                .task_service()
-                .name_of_deleted(caller, *task)?
-                .map(|name| format!("{name} (deleted)"));
-            tokio::task::coop::consume_budget().await;
-        }
+        let now = query.current_statistics(service, caller).await?;
         // A large range is widened, and the previous period must not overlap it.
         let (from, to) = now.range;
         let earlier = from.minus(query.period);
         // Without tasks the quarters suffice, but they are exact only for whole quarters.
         let tasks = (from.floor(QUARTER_HOUR) == from && earlier.floor(QUARTER_HOUR) == earlier).then_some(0);
-        let before = count(earlier, from, None, tasks).await?.total;
+        let before = query.statistics(service, caller, (earlier, from), None, tasks).await?.total;
 
         let reports = service.report_service();
-        let verdicts = reports.verdicts(caller, (from, to), query.label.clone()).await?;
-        let verdicts_before = reports.verdicts(caller, (earlier, from), query.label.clone()).await?.total;
+        let (verdicts, verdicts_before) =
+            reports.compare_verdicts(caller, (from, to), (earlier, from), query.label.clone()).await?;
         let compliance = if query.compliance {
             Some(reports.compliance(caller, Range { from, to }, query.label.clone()).await?)
         } else {

@@ -342,6 +342,10 @@ impl<'a> ReportService<'a> {
             tally.step_of(at).into_iter().for_each(|step| step.join(&aggregates));
         }
         let range = (query.from, query.to);
+        if limit == 0 {
+            return Ok(Statistics { left_out: None, ..tally.close(|_| None) });
+        }
+
         let mut failures = BTreeMap::<TaskId, u32>::new();
         for (_, task) in self.deps.read_models.failures(tenant, range, FAILURES_MAX)? {
             *failures.entry(task).or_default() += 1;

@@ -4,11 +4,11 @@ use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
 use escapement_domain::monitoring::ledger::Verdict;
 use escapement_formats::csv::{lines, optional_cell};
+use escapement_security::Permission;
 
 use super::statistics::{ExecutionAggregates, Statistics};
-use super::verdicts::PeriodVerdicts;
-use super::{Report, ReportService};
-use crate::{Caller, LargeRead, ServiceError};
+use super::{Report, ReportQuery, ReportService};
+use crate::{Caller, LargeRead, Service, ServiceError};
 
 const HEAD: &str = "task_id,task,runs,succeeded,failed,success_rate,retries,took_p50_ms,took_p90_ms,late_p99_ms,cpu_ms,peak_memory_bytes,start_delay_p99_ms";
 const DETAILS_HEAD: &str = "step_retries,cases_passed,cases_failed,cases_flaky,cases_skipped";
@@ -24,32 +24,46 @@ impl Report {
         table(&self.now)
     }
 
-    /// Its statistics, for [`ReportService::csv`].
-    #[must_use]
-    pub fn statistics(&self) -> &Statistics {
-        &self.now
-    }
+    /// Builds only a report's CSV, which has no previous period and no sections.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed]
+    pub async fn csv(service: &Service, caller: &Caller, query: ReportQuery) -> Result<String, ServiceError> {
+        if query.compliance {
+            caller.may(Permission::Audit)?;
+        }
 
-    /// Its verdicts.
-    #[must_use]
-    pub fn verdicts(&self) -> &PeriodVerdicts {
-        &self.verdicts
+        // The turn ends before `ReportService::csv` takes its own.
+        let found = {
+            let _turn = service.take_turn(caller, LargeRead::Report).await;
+            query.current_statistics(service, caller).await?
+        };
+        service.report_service().csv(caller, found, query.label).await
     }
 }
 
 impl<'a> ReportService<'a> {
     /// As [`table`], with step retries, test cases and verdicts. A cell is empty if it does not apply, or cannot be counted in full.
+    /// `label` is the label by which the statistics were selected.
     ///
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
-    pub async fn csv(self, caller: &Caller, found: &Statistics) -> Result<String, ServiceError> {
+    pub async fn csv(
+        self,
+        caller: &Caller,
+        found: Statistics,
+        label: Option<(String, Option<String>)>,
+    ) -> Result<String, ServiceError> {
         let _turn = self.take_turn(caller, LargeRead::Report).await;
         let range = found.range;
-        let mut rows = rows_of(found);
-        let verdicts = self.verdicts(caller, range, None).await?;
+        let verdicts = self.verdicts(caller, range, label).await?;
+        let found = verdicts.complete(found);
+
+        let mut rows = rows_of(&found);
         let mut tested = 0;
-        let step_retries = self.step_retries(caller, found).await?;
+        let step_retries = self.step_retries(caller, &found).await?;
         for (cells, (id, _, metrics)) in rows.iter_mut().zip(&found.tasks) {
             let mut cases = None;
             let task = self.find_task(caller.tenant(), *id);

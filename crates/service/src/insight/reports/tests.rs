@@ -206,6 +206,33 @@ async fn a_month_at_100_executions_a_second_is_reported_and_backtested() {
     assert!(reason.starts_with("1.0 % of 4320000 executions failed"), "{reason}");
 }
 
+#[actix_web::test]
+async fn two_periods_that_are_read_at_once_have_their_own_verdicts() {
+    let scene = Scene::start();
+    let service = &scene.node.service;
+    let anchor = NOW.plus(Span::hours(1));
+    let text = format!(
+        r#"{{"name":"sync","overlap":"allow","trigger":{{"type":"interval","every":"6h","anchor":"{anchor}"}},"action":{{"type":"builtin","operation":"noop"}}}}"#
+    );
+    let checked =
+        service.task_service().check_new(&scene.ada, json::parse(text.as_bytes()).expect("JSON"), "");
+    service.task_service().create_task(&scene.ada, checked.expect("valid")).await.expect("created");
+    // After an outage of a day, the occurrences at 1, 7 and 13 hours are missing.
+    scene.node.advance(24 * 3_600_000);
+    scene.node.settle();
+    scene.node.projections.wait_folded(scene.node.replica.applied()).await.expect("folded");
+
+    let reports = service.report_service();
+    let previous = (NOW, NOW.plus(Span::hours(8)));
+    let period = (previous.1, NOW.plus(Span::hours(16)));
+    let (verdicts, before) =
+        reports.compare_verdicts(&scene.ada, period, previous, None).await.expect("counted");
+
+    assert!(before.due() > verdicts.total.due(), "{before:?} {verdicts:?}");
+    assert_eq!(verdicts.tasks, reports.verdicts(&scene.ada, period, None).await.expect("counted").tasks);
+    assert_eq!(before, reports.verdicts(&scene.ada, previous, None).await.expect("counted").total);
+}
+
 #[test]
 fn a_report_shows_times_to_the_minute() {
     assert_eq!(crate::context::wording::format_time(Timestamp(61_234)), "1970-01-01 00:01 UTC");

@@ -1,12 +1,13 @@
 //! The ledger's verdicts for the period of a report. A success rate sees only executions, and these see what was due.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
-use escapement_domain::monitoring::ledger::{Counts, Day, Verdict};
+use escapement_domain::monitoring::ledger::{Counts, Day, TaskDays, Verdict};
 
 use super::ReportService;
 use super::statistics::{ExecutionAggregates, Statistics};
@@ -28,6 +29,46 @@ pub struct PeriodVerdicts {
 }
 
 impl PeriodVerdicts {
+    fn unknown(error: &ServiceError) -> Self {
+        let why = match error {
+            ServiceError::History(error) => error.to_string(),
+            _ => "there are too many".to_owned(),
+        };
+        Self {
+            caveat: Some(format!("the occurrences that were due are not counted: {why}")),
+            is_unknown: true,
+            ..Self::default()
+        }
+    }
+
+    /// Counts the occurrences of a period. The tasks may also have those of other dates.
+    fn count(tasks: &[TaskDays], (from, to): TimeWindow) -> Self {
+        let dates = utc_dates((from, to));
+        let days = ledger_days((from, to));
+        let mut verdicts = Self::default();
+        for task in tasks {
+            let mut counts = Counts::default();
+            for (_, counted) in task.counted.range(dates.clone()) {
+                counts.merge(counted);
+                verdicts.caveat.get_or_insert_with(|| {
+                    "tasks that are due more than 24 times a day have the verdicts of whole days".into()
+                });
+            }
+            for entry in task.entries.iter().filter(|entry| days.contains(&entry.day)) {
+                let is_within = match task.counted.contains_key(&entry.day) {
+                    true => dates.contains(&entry.day),
+                    false => (from..to).contains(&entry.at),
+                };
+                counts.add(entry, u64::from(is_within));
+            }
+            if counts.due() > 0 {
+                verdicts.total.merge(&counts);
+                verdicts.tasks.insert(task.task, (task.name.clone(), counts));
+            }
+        }
+        verdicts
+    }
+
     /// Those of one task.
     #[must_use]
     pub fn of(&self, task: TaskId) -> Counts {
@@ -35,8 +76,7 @@ impl PeriodVerdicts {
     }
 
     /// Adds the tasks that were due and had no execution. Among incomplete statistics, those cannot be recognized.
-    #[must_use]
-    pub fn complete(&self, mut found: Statistics) -> Statistics {
+    pub(super) fn complete(&self, mut found: Statistics) -> Statistics {
         if found.left_out == Some(0) {
             let listed: BTreeSet<TaskId> = found.tasks.iter().map(|(task, ..)| *task).collect();
             let idle = self.tasks.iter().filter(|(task, _)| !listed.contains(task));
@@ -66,57 +106,69 @@ pub fn beside(counts: &Counts) -> String {
     if counts.due() == 0 { String::new() } else { format!(" ({})", summary(counts)) }
 }
 
+fn utc_dates((from, to): TimeWindow) -> RangeInclusive<Day> {
+    Day::in_utc(from)..=Day::in_utc(to.minus(Span(1)))
+}
+
+/// The dates that the occurrences of a period can have. An occurrence has the date of its trigger's zone, or of its predecessor.
+fn ledger_days(period: TimeWindow) -> RangeInclusive<Day> {
+    let dates = utc_dates(period);
+    Day(dates.start().0 - 2)..=Day(dates.end().0 + 1)
+}
+
+fn ledger_query(period: TimeWindow, label: Option<(String, Option<String>)>) -> LedgerQuery {
+    let label = label.map(|(name, value)| value.map_or(name.clone(), |value| format!("{name}={value}")));
+    LedgerQuery { days: ledger_days(period), task: None, label }
+}
+
 impl<'a> ReportService<'a> {
     /// Counts the verdicts of a period. If the ledger cannot answer, the result has only a caveat.
+    pub(super) async fn verdicts(
+        self,
+        caller: &Caller,
+        period: TimeWindow,
+        label: Option<(String, Option<String>)>,
+    ) -> Result<PeriodVerdicts, ServiceError> {
+        let query = ledger_query(period, label);
+        match self.ledger_service().ledger(caller, &query).await {
+            Ok(view) => Ok(PeriodVerdicts::count(&view.tasks, period)),
+            Err(error @ (ServiceError::History(_) | ServiceError::Invalid { .. })) => {
+                Ok(PeriodVerdicts::unknown(&error))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Counts the verdicts of a period, and the totals of the period before it. If the ledger cannot answer, the result has
+    /// only a caveat.
     ///
     /// # Errors
     /// [`ServiceError`].
     #[boxed('a)]
-    pub async fn verdicts(
+    pub async fn compare_verdicts(
         self,
         caller: &Caller,
-        (from, to): TimeWindow,
+        period: TimeWindow,
+        previous: TimeWindow,
         label: Option<(String, Option<String>)>,
-    ) -> Result<PeriodVerdicts, ServiceError> {
-        let dates = Day::in_utc(from)..=Day::in_utc(to.minus(Span(1)));
-        let query = LedgerQuery {
-            // An occurrence has the date of its trigger's zone, or of its predecessor.
-            days: Day(dates.start().0 - 2)..=Day(dates.end().0 + 1),
-            task: None,
-            label: label.map(|(name, value)| value.map_or(name.clone(), |value| format!("{name}={value}"))),
-        };
-        let unknown = |why: &str| PeriodVerdicts {
-            caveat: Some(format!("the occurrences that were due are not counted: {why}")),
-            is_unknown: true,
-            ..PeriodVerdicts::default()
-        };
-        let view = match self.ledger_service().ledger(caller, &query).await {
-            Err(ServiceError::History(error)) => return Ok(unknown(&error.to_string())),
-            Err(ServiceError::Invalid { .. }) => return Ok(unknown("there are too many")),
-            view => view?,
-        };
-
-        let mut verdicts = PeriodVerdicts::default();
-        for task in view.tasks {
-            let mut counts = Counts::default();
-            for (_, counted) in task.counted.range(dates.clone()) {
-                counts.merge(counted);
-                verdicts.caveat.get_or_insert_with(|| {
-                    "tasks that are due more than 24 times a day have the verdicts of whole days".into()
-                });
+    ) -> Result<(PeriodVerdicts, Counts), ServiceError> {
+        // One query reads each task's row once for both periods.
+        let query = ledger_query((previous.0, period.1), label.clone());
+        match self.ledger_service().ledger(caller, &query).await {
+            Ok(view) => {
+                let before = PeriodVerdicts::count(&view.tasks, previous).total;
+                return Ok((PeriodVerdicts::count(&view.tasks, period), before));
             }
-            for entry in &task.entries {
-                let is_within = match task.counted.contains_key(&entry.day) {
-                    true => dates.contains(&entry.day),
-                    false => (from..to).contains(&entry.at),
-                };
-                counts.add(entry, u64::from(is_within));
+            // The range has too many occurrences, but each period alone may not.
+            Err(ServiceError::Invalid { faults }) if faults.iter().any(|fault| fault.pointer == "/from") => {}
+            Err(error @ (ServiceError::History(_) | ServiceError::Invalid { .. })) => {
+                return Ok((PeriodVerdicts::unknown(&error), Counts::default()));
             }
-            if counts.due() > 0 {
-                verdicts.total.merge(&counts);
-                verdicts.tasks.insert(task.task, (task.name, counts));
-            }
+            Err(error) => return Err(error),
         }
-        Ok(verdicts)
+
+        let verdicts = self.verdicts(caller, period, label.clone()).await?;
+        let before = self.verdicts(caller, previous, label).await?;
+        Ok((verdicts, before.total))
     }
 }

@@ -61,14 +61,10 @@ pub(crate) async fn report(call: Call) -> HandlerResult {
     };
     let format = parameters.choice("format", &FORMATS).unwrap_or(Format::Html);
     parameters.finish()?;
-    let report = Report::make(&call.service, &caller, query).await?;
     let (kind, body) = match format {
-        Format::Html => ("html", report.page()),
-        Format::Text => ("plain", report.text()),
-        Format::Csv => {
-            let statistics = report.verdicts().complete(report.statistics().clone());
-            ("csv", call.service.report_service().csv(&caller, &statistics).await?)
-        }
+        Format::Html => ("html", Report::make(&call.service, &caller, query).await?.page()),
+        Format::Text => ("plain", Report::make(&call.service, &caller, query).await?.text()),
+        Format::Csv => ("csv", Report::csv(&call.service, &caller, query).await?),
     };
     Ok(HttpResponse::Ok().content_type(format!("text/{kind}; charset=utf-8")).body(body))
 }
