@@ -47,13 +47,15 @@ pub struct SearchStep {
     pub candidates: usize,
     /// Whether the matches need their numbers. Otherwise an index may be enough.
     pub needs_numbers: bool,
+    /// Whether the reader may see every task. Otherwise only a row or the filter tells the task of an execution.
+    pub reaches_all: bool,
 }
 
 impl SearchStep {
     /// A step that needs no numbers.
     #[must_use]
     pub fn new(before: Option<ExecutionId>, candidates: usize) -> Self {
-        Self { before, candidates, needs_numbers: false }
+        Self { before, candidates, needs_numbers: false, reaches_all: false }
     }
 }
 
@@ -209,7 +211,13 @@ impl Projections {
         }
         let indexes = indexes(tenant, filter);
         let has_rows = indexes.tree == Tree::Executions;
-        let needs_rows = step.needs_numbers || filter.is_search() || filter.task.is_none();
+        let pruned = self.log().begin(tenant).sequence;
+        // Only its row shows that an execution has expired with the record of its parameters.
+        let sees_every_row = step.reaches_all && pruned == 0;
+        let needs_rows = step.needs_numbers
+            || filter.is_search()
+            || (filter.task.is_none() && !sees_every_row)
+            || (has_rows && !filter.statuses.is_empty());
         let skips_rows = filter.task.is_some()
             && !filter.parameters.is_empty()
             && filter.error.is_none()
@@ -217,7 +225,6 @@ impl Projections {
         let limit = step.candidates.clamp(1, if has_rows { SCANNED_ROWS_MAX } else { STRETCH_MAX });
         range.end = step.before.map_or(range.end, |before| before.min(range.end));
 
-        let pruned = self.log().begin(tenant).sequence;
         let mut collector = Collector { filter, reaches, pruned, found: Vec::new(), undecided: Vec::new() };
         let mut examined = 0;
         while examined < step.candidates && !range.is_empty() {
@@ -225,7 +232,7 @@ impl Projections {
             stretch.in_memory.iter().for_each(|row| collector.examine(row));
             let mut ids = Vec::new();
             for (id, value) in stretch.stored {
-                if has_rows {
+                if has_rows && needs_rows {
                     collector.examine(&decode(&value)?);
                 } else if skips_rows
                     && let Ok(entry) = TaskEntry::decode(&value)

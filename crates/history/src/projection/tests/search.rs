@@ -6,6 +6,7 @@ use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::cause::Cause;
 use escapement_domain::executions::failure;
 use escapement_domain::executions::filter::ExecutionFilter;
+use escapement_domain::executions::state::Status;
 use escapement_domain::messages::command::{AttemptOutcome, Request};
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameters::Parameter;
@@ -88,7 +89,24 @@ fn oldest_failures(projections: &Projections) -> Vec<u64> {
     }
 }
 
+/// Counts the executions of both tasks, with and without decoding their rows.
+fn count_with_status(projections: &Projections, statuses: &[Status]) -> usize {
+    let filter = ExecutionFilter { statuses: statuses.to_vec(), ..ExecutionFilter::default() };
+    let [from_rows, from_keys] = [false, true].map(|reaches_all| {
+        let step = SearchStep { reaches_all, ..SearchStep::new(None, usize::MAX) };
+        let matches = projections.search(ACME, &filter, step, &|_| true).expect("readable");
+        let mut ids = Vec::from_iter(matches.found.iter().map(|(id, _)| *id));
+        ids.sort_unstable();
+        ids
+    });
+    assert_eq!(from_rows, from_keys);
+    from_keys.len()
+}
+
 fn assert_found(projections: &Projections) {
+    assert_eq!(count_with_status(projections, &[]), 360);
+    assert_eq!(count_with_status(projections, &[Status::Succeeded]), 120);
+    assert_eq!(count_with_status(projections, &Status::FAILURES), 240);
     assert_eq!(oldest_failures(projections), Vec::from_iter((1..=180_u64).filter(|order| order % 3 > 0)));
     assert_eq!(group_sizes(projections), [108, 12]);
     assert_eq!(numbers(projections, &|_| {}), Vec::from_iter(1..=180));

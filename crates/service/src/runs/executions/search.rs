@@ -185,6 +185,7 @@ impl<'a> ExecutionService<'a> {
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Matches::default()) };
         let is_quick = step.candidates <= INLINE_STEP_MAX && filter.parameters.is_empty();
 
+        let step = SearchStep { reaches_all: !caller.is_limited(), ..step };
         let reader = caller.clone();
         let filter = filter.clone();
         let search = move |service: &Service| {
