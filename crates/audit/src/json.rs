@@ -17,7 +17,7 @@ const SCHEDULER: &str = "scheduler";
 /// The actor of unauthenticated activity, such as sending an invalid token.
 const UNKNOWN: &str = "unknown";
 /// The columns of the CSV form.
-const COLUMNS: [&str; 10] =
+pub const COLUMNS: [&str; 10] =
     ["seq", "log_index", "at", "tenant", "actor", "correlation_id", "type", "data", "hash", "previous_hash"];
 
 /// A record as the API returns it.
@@ -92,9 +92,16 @@ impl AuditEvent {
     /// # Errors
     /// Those of the writer.
     pub(crate) fn write_csv(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut line = String::new();
+        self.push_csv(&mut line, Quoting::Minimal);
+        out.write_all(line.as_bytes())
+    }
+
+    fn push_csv(&self, out: &mut String, quoting: Quoting) {
         let seq = self.seq.to_string();
         let log_index = self.log_index.to_string();
-        let data = self.data.to_string();
+        // Serializing a `Value` cannot fail, and this is faster than its `Display`.
+        let data = serde_json::to_string(&self.data).unwrap_or_default();
         let cells: [&str; COLUMNS.len()] = [
             &seq,
             &log_index,
@@ -107,8 +114,18 @@ impl AuditEvent {
             &self.hash,
             &self.previous_hash,
         ];
-        out.write_all(csv::line(&cells, Quoting::Minimal).as_bytes())
+        csv::push_line(out, &cells, quoting);
     }
+}
+
+/// Formats records of the named tenant as lines of CSV with the [`COLUMNS`], without a header.
+#[must_use]
+pub fn csv_lines(records: &[Record], tenant: &str, quoting: Quoting) -> String {
+    let mut out = String::new();
+    for record in records {
+        AuditEvent::of(record, tenant).push_csv(&mut out, quoting);
+    }
+    out
 }
 
 /// Writes the first line of the CSV form.

@@ -2,8 +2,6 @@
 //!
 //! Invariant: no cell is interpreted as a formula, whatever users wrote.
 
-use std::borrow::Cow;
-
 /// Characters with which a spreadsheet starts a formula. Some locales also accept the full-width forms.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
@@ -25,28 +23,57 @@ fn is_number(text: &str) -> bool {
     text.strip_prefix('-').unwrap_or(text).splitn(2, '.').all(is_digits)
 }
 
-fn cell(text: &str, quoting: Quoting) -> Cow<'_, str> {
+fn push_cell(out: &mut String, text: &str, quoting: Quoting) {
     if text.is_empty() || is_number(text) {
-        return text.into();
+        out.push_str(text);
+        return;
     }
     // An import may trim white space before it looks for a formula.
     let is_formula = text.starts_with(['\t', '\r']) || text.trim_start().starts_with(FORMULA_STARTS);
     // Spreadsheets may also split at semicolons and tabs, which would start a new cell within this one.
     if quoting == Quoting::Minimal && !is_formula && !text.contains([',', ';', '\t', '"', '\n', '\r']) {
-        return text.into();
+        out.push_str(text);
+        return;
     }
-    let guard = if is_formula { "'" } else { "" };
-    format!("\"{guard}{}\"", text.replace('"', "\"\"")).into()
+
+    out.push_str(if is_formula { "\"'" } else { "\"" });
+    let mut start = 0;
+    for (position, byte) in text.bytes().enumerate() {
+        if byte == b'"' {
+            // The quote ends this piece and begins the next, which doubles it.
+            out.push_str(&text[start..=position]);
+            start = position;
+        }
+    }
+    out.push_str(&text[start..]);
+    out.push('"');
 }
 
-/// One row with its line end. Every CSV that Escapement writes is made of these.
+/// Appends one row with its line end. Every CSV that Escapement writes is made of these.
+pub fn push_line(out: &mut String, cells: &[impl AsRef<str>], quoting: Quoting) {
+    for (position, text) in cells.iter().enumerate() {
+        if position > 0 {
+            out.push(',');
+        }
+        push_cell(out, text.as_ref(), quoting);
+    }
+    out.push_str("\r\n");
+}
+
+/// One row with its line end.
 pub fn line(cells: &[impl AsRef<str>], quoting: Quoting) -> String {
-    cells.iter().map(|text| cell(text.as_ref(), quoting)).collect::<Vec<_>>().join(",") + "\r\n"
+    let mut out = String::new();
+    push_line(&mut out, cells, quoting);
+    out
 }
 
 /// Formats the rows of a table, without a header.
 pub fn lines(rows: &Rows) -> String {
-    rows.iter().map(|row| line(row, Quoting::Text)).collect()
+    let mut out = String::new();
+    for row in rows {
+        push_line(&mut out, row, Quoting::Text);
+    }
+    out
 }
 
 /// Formats an optional value as a cell. `None` gives an empty cell.
@@ -74,8 +101,15 @@ mod tests {
             ("a;=1", "\"a;=1\""),
             ("", ""),
         ] {
-            assert_eq!(cell(text, Quoting::Text), expected);
-            assert_eq!(cell(text, Quoting::Minimal), expected);
+            assert_eq!(line(&[text], Quoting::Text), format!("{expected}\r\n"));
+            assert_eq!(line(&[text], Quoting::Minimal), format!("{expected}\r\n"));
         }
+    }
+
+    #[test]
+    fn every_quote_is_doubled_and_empty_cells_keep_their_column() {
+        let rows: Rows =
+            vec![vec![String::new(), "\"é\"\"".into(), String::new()], vec!["a".into(), "7".into()]];
+        assert_eq!(lines(&rows), ",\"\"\"é\"\"\"\"\",\r\n\"a\",7\r\n");
     }
 }

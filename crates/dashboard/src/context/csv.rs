@@ -25,19 +25,19 @@ pub(crate) fn table(name: &str, head: &str, rows: &Rows) -> HttpResponse {
     file(name).body(format!("{head}\r\n{}", lines(rows)))
 }
 
-/// Like [`table`], but streams any number of pages: `read` returns the rows of a page and the position of the
+/// Like [`table`], but streams any number of pages: `read` returns the [`lines`] of a page and the position of the
 /// next.
 pub(crate) async fn pages<P, F>(name: &str, head: &str, first: P, read: impl Fn(P) -> F + 'static) -> Page
 where
     P: 'static,
-    F: Future<Output = Result<(Rows, Option<P>), ServiceError>> + 'static,
+    F: Future<Output = Result<(String, Option<P>), ServiceError>> + 'static,
 {
-    let (rows, next) = read(first).await?;
-    let begin = format!("{head}\r\n{}", lines(&rows));
+    let (text, next) = read(first).await?;
+    let begin = format!("{head}\r\n{text}");
     let rest = stream::unfold((next, read), |(position, read)| async move {
         // An error midway aborts the response, which clients can detect.
         let (text, next) = match read(position?).await {
-            Ok((rows, next)) => (Ok(lines(&rows)), next),
+            Ok((text, next)) => (Ok(text), next),
             Err(error) => (Err(error), None),
         };
         Some((text, (next, read)))

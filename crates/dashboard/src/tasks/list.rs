@@ -17,7 +17,7 @@ use escapement_service::{Consistency, ServiceError};
 use super::list_query::{ConditionFilter, ListQuery, ORDERS};
 use super::recent_executions::{RECENT_EXECUTIONS, RecentExecutions};
 use super::{FAILING, icon_of, late_runs, runs, selection};
-use crate::context::csv::{optional_cell, pages};
+use crate::context::csv::{lines, optional_cell, pages};
 use crate::context::formatting::{DisplayTime, StatusIcon, grouped};
 use crate::context::frame::{Frame, Page, PageError, Visitor};
 use crate::context::paging::shortened;
@@ -103,7 +103,7 @@ pub(crate) async fn csv(visitor: Visitor) -> Page {
                 page.items.retain(|task| query.admits(task.state, tasks.condition(&caller, task.id)));
                 // An empty chunk would end the response.
                 if !page.items.is_empty() || page.next.is_none() {
-                    return Ok((page.items.iter().map(cells).collect(), page.next.map(Some)));
+                    return Ok((lines(&page.items.iter().map(cells).collect()), page.next.map(Some)));
                 }
                 after = page.next;
                 tokio::task::yield_now().await;

@@ -4,10 +4,11 @@ mod filter;
 mod sentence;
 
 use askama::Template;
-use escapement_audit::json::AuditEvent;
+use escapement_audit::json::{AuditEvent, COLUMNS, csv_lines};
 use escapement_base::identifier::ExecutionId;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
+use escapement_formats::csv::Quoting;
 use escapement_service::context::read_models::EventQuery;
 use escapement_service::insight::audit::task_names::replaced_definition;
 use escapement_service::{Caller, Consistency};
@@ -27,9 +28,6 @@ const ROWS: usize = 50;
 const BATCH_SIZE: usize = 500;
 /// Maximum batches per page. Rare event types are found on later pages.
 const BATCHES_MAX: usize = 20;
-
-/// The same columns as `escapement audit export`.
-const CSV_HEAD: &str = "seq,log_index,at,tenant,actor,correlation_id,type,data,hash,previous_hash";
 
 #[derive(Template)]
 #[template(path = "audit.html")]
@@ -157,33 +155,20 @@ pub(crate) async fn csv(visitor: Visitor) -> Page {
     service.note_read(&caller, caller.tenant(), "events");
     let read = move |after: u64| {
         let service = service.clone();
-        let caller = caller.clone();
+        let mut caller = caller.clone();
+        if after > 0 {
+            // The first read was linearizable, so local reads are fresh enough.
+            caller.consistency = Consistency::Local;
+        }
         let mut filter = filter.clone();
         async move {
-            let query = EventQuery { after, limit: BATCH_SIZE, from: None, to: None };
+            let query = EventQuery { after, limit: BATCH_SIZE, from: filter.start, to: filter.end };
             let page = service.audit_service().audit_events(&caller, None, None, &query).await?;
             let matching = filter.select(&service, &caller, page.records).await?;
-            let rows = matching.iter().map(|record| cells(AuditEvent::of(record, caller.tenant())));
-            let rows = rows.collect();
-            Ok((rows, page.next))
+            Ok((csv_lines(&matching, caller.tenant(), Quoting::Text), page.next))
         }
     };
-    pages("audit", CSV_HEAD, 0, read).await
-}
-
-fn cells(event: AuditEvent) -> Vec<String> {
-    vec![
-        event.seq.to_string(),
-        event.log_index.to_string(),
-        event.at,
-        event.tenant,
-        event.actor,
-        event.correlation_id,
-        event.kind.to_owned(),
-        event.data.to_string(),
-        event.hash,
-        event.previous_hash,
-    ]
+    pages("audit", &COLUMNS.join(","), 0, read).await
 }
 
 async fn read(visitor: &Visitor, caller: &Caller, after: u64, end: u64) -> Result<Vec<Record>, PageError> {

@@ -24,7 +24,7 @@ use self::time_bar::{TimeBar, expected_end};
 use super::chain::Chain;
 use super::execution_list::status_icon;
 use crate::context::confirm::Confirmation;
-use crate::context::csv::{optional_cell, pages};
+use crate::context::csv::{Rows, lines, optional_cell, pages};
 use crate::context::formatting::{
     DisplayTime, StatusIcon, counted, format_duration, format_rough_duration, size,
 };
@@ -299,8 +299,8 @@ pub(crate) async fn csv(visitor: Visitor) -> Page {
         }
         async move {
             let page = service.execution_service().executions(&caller, &query).await?;
-            let rows = page.items.iter().map(|run| cells(&service, &caller, run)).collect();
-            Ok((rows, page.next.map(|next| ExecutionQuery { before: Some(next), ..query })))
+            let rows: Rows = page.items.iter().map(|run| cells(&service, &caller, run)).collect();
+            Ok((lines(&rows), page.next.map(|next| ExecutionQuery { before: Some(next), ..query })))
         }
     };
     pages("runs", CSV_HEAD, query, read).await

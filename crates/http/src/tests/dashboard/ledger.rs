@@ -312,4 +312,11 @@ async fn the_audit_page_says_what_people_did_and_filters_it() {
         get_page(&api, "/audit/csv?person=olga&type=TaskCreated", Admin).await.text.lines().count(),
         2
     );
+
+    let whole = get_page(&api, "/audit/csv", Admin).await.text;
+    let is_of_day = |line: &&str| line.split(',').nth(2).is_some_and(|at| at.starts_with("\"2026-03-02"));
+    let expected = Vec::from_iter(whole.lines().filter(is_of_day));
+    let day = get_page(&api, "/audit/csv?from=2026-03-02&to=2026-03-02", Admin).await.text;
+    assert!(!expected.is_empty(), "{whole}");
+    assert_eq!(Vec::from_iter(day.lines().skip(1)), expected);
 }
