@@ -9,6 +9,7 @@ pub mod colour;
 pub mod connection;
 pub mod contexts;
 pub mod discovery;
+pub mod event_lines;
 pub(crate) mod event_stream;
 pub mod failure;
 #[cfg(any(test, feature = "testing"))]
