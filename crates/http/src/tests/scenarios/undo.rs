@@ -260,3 +260,15 @@ fn only_an_undo_is_labelled_as_one_and_it_counts_all_cancelled_jobs() {
     let changes = api.list("/api/changes");
     assert_eq!([&changes[0]["undoes"], &changes[1]["undoes"]], [&change, &Value::Null]);
 }
+
+#[test]
+fn changes_that_span_and_share_pages_of_events_are_listed_whole() {
+    let api = Client::start();
+    for (prefix, count) in [("a", 150), ("b", 1), ("c", 140)] {
+        let tasks = Vec::from_iter((0..count).map(|number| noop(&format!("{prefix}{number}"), &manual())));
+        api.post(&format!("{TASKS}/bulk"), &json!(tasks)).expect(200);
+    }
+
+    let changes = api.list("/api/changes");
+    assert_eq!(Value::from_iter(changes.iter().map(|change| change["count"].clone())), json!([140, 1, 150]));
+}

@@ -1,5 +1,6 @@
 //! Reads changes from the event log.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -27,6 +28,9 @@ const EXAMINED_MAX: usize = 1_000;
 /// The events of one change that are read.
 const EVENTS_MAX: usize = 100_000;
 const PAGE_EVENTS: u64 = 128;
+
+/// The pages of events that a request has read, each by the sequence before its first event.
+type EventPages = BTreeMap<u64, Vec<Record>>;
 
 /// One change.
 #[derive(Clone, Debug)]
@@ -200,6 +204,7 @@ impl<'a> ChangeService<'a> {
         limit: usize,
     ) -> Result<ChangePage, ServiceError> {
         let (mut page, mut seen, mut examined) = (ChangePage::default(), BTreeSet::new(), 0);
+        let mut event_pages = EventPages::new();
         let mark = of.map_or(Mark::Change, |subject| Mark::ChangeOf(subject.clone()));
         self.each_marked(tenant, &mark, 0..before.unwrap_or(u64::MAX), true, &mut |record| {
             let sequence = record.header.sequence;
@@ -211,7 +216,9 @@ impl<'a> ChangeService<'a> {
                 return Ok(ControlFlow::Break(()));
             }
             examined += 1;
-            let records = self.records_of_change(&record)?;
+            // Neighbouring changes share pages. The list goes back in time, so it is done with the later ones.
+            event_pages.retain(|after, _| *after <= sequence);
+            let records = self.records_of_change(&record, &mut event_pages)?;
             seen.extend(records.iter().map(|record| record.header.sequence));
             if let Some(mut change) = LoggedChange::of(&records) {
                 change.parts.retain(|part| of.is_none_or(|subject| *subject == part.subject));
@@ -252,15 +259,16 @@ impl<'a> ChangeService<'a> {
         let _turn = self.take_turn(caller, LargeRead::History).await;
         let read = move |service: &crate::Service| {
             let first = service.event_at(tenant, id)?.filter(|record| Subject::changed_by(record).is_some());
-            let records =
-                first.map(|first| service.change_service().records_of_change(&first)).transpose()?;
+            let records = first
+                .map(|first| service.change_service().records_of_change(&first, &mut EventPages::new()))
+                .transpose()?;
             Ok(records.and_then(|records| LoggedChange::of(&records)).filter(|change| change.id == id))
         };
         self.offload(caller.tenant(), read).await
     }
 
     /// The events of the change that has this one.
-    fn records_of_change(self, record: &Record) -> Result<Vec<Record>, ServiceError> {
+    fn records_of_change(self, record: &Record, pages: &mut EventPages) -> Result<Vec<Record>, ServiceError> {
         let (header, mut records) = (&record.header, Vec::new());
         if let Some(group) = Mark::of_group(record) {
             self.each_marked(header.tenant, &group, 0..u64::MAX, false, &mut |record| {
@@ -280,30 +288,32 @@ impl<'a> ChangeService<'a> {
         let is_near = |other: &Record| {
             entry(other) == entry(record) && other.header.command.is_none_or(|it| Some(it) == header.command)
         };
-        let page = |after: u64, count: u64| self.events_in(header.tenant, after..after + count);
-        let mut first = header.sequence;
-        while first > 1 {
-            let limit = PAGE_EVENTS.min(first - 1);
-            let earlier = page(first - 1 - limit, limit)?;
-            let near = earlier.iter().rev().take_while(|it| is_near(it));
-            let count = near.count() as u64;
-            first -= count;
-            if count < limit {
-                break;
-            }
+        let mut sequence = header.sequence;
+        while sequence > 1 && self.paged_event(header.tenant, sequence - 1, pages)?.is_some_and(is_near) {
+            sequence -= 1;
         }
-        let mut after = first - 1;
-        loop {
-            let near: Vec<_> = page(after, PAGE_EVENTS)?.into_iter().take_while(is_near).collect();
-            let count = near.len() as u64;
-            after += count;
-            let is_part =
-                |it: &Record| it.header.command == header.command && Subject::changed_by(it).is_some();
-            records.extend(near.into_iter().filter(is_part));
-            if count < PAGE_EVENTS {
-                return Ok(records);
+        while let Some(near) = self.paged_event(header.tenant, sequence, pages)?.filter(|it| is_near(it)) {
+            if near.header.command == header.command && Subject::changed_by(near).is_some() {
+                records.push(near.clone());
             }
+            sequence += 1;
         }
+        Ok(records)
+    }
+
+    /// The event with a sequence, if it is retained. Its page is read unless `pages` has it.
+    fn paged_event(
+        self,
+        tenant: TenantId,
+        sequence: u64,
+        pages: &mut EventPages,
+    ) -> Result<Option<&Record>, ServiceError> {
+        let after = sequence.saturating_sub(1) / PAGE_EVENTS * PAGE_EVENTS;
+        let page: &Vec<Record> = match pages.entry(after) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(place) => place.insert(self.events_in(tenant, after..after + PAGE_EVENTS)?),
+        };
+        Ok(page.binary_search_by_key(&sequence, |record| record.header.sequence).ok().map(|at| &page[at]))
     }
 
     /// The retained events after the start of a range, up to its end. Reading them singly would decode a block for each.
