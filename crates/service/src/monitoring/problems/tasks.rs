@@ -102,7 +102,9 @@ impl TaskScan {
         caller: &Caller,
         state: &ClusterState,
     ) -> Option<(String, Timestamp)> {
-        let after = task.rules.chained().filter(|after| after.tasks.len() > 1)?;
+        // Every task of a tenant comes here. The graph is read in order, whereas each task's rules would be a cache miss.
+        let after =
+            state.chains().graph().chained(task.tenant, task.id).filter(|after| after.tasks.len() > 1)?;
         if task.phase() != Phase::Active {
             return None;
         }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use escapement_base::collecting::CollectTree as _;
 use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
 use escapement_base::timestamp::Timestamp;
 use escapement_domain::dependencies::rules::chains::WorkflowRun;
@@ -191,6 +192,15 @@ impl WaitSurvey {
     }
 }
 
+/// A tenant's tasks with open executions; `None` if the cluster has too many executions for one turn.
+fn busy_tasks(tenant: TenantId, state: &ClusterState) -> Option<BTreeSet<TaskId>> {
+    let all = state.executions();
+    if all.len() > ITEMS_PER_TURN {
+        return None;
+    }
+    Some(all.values().filter(|open| open.tenant == tenant).map(|open| open.task).collect_tree())
+}
+
 fn is_waiting_long(open: &Execution, now: Timestamp) -> bool {
     matches!(open.stage, Stage::Queued | Stage::Held)
         && now.since(open.queued_at) >= START_GRACE
@@ -240,10 +250,19 @@ impl ProblemService<'_> {
     pub(super) async fn list_waits(self, caller: &Caller, tenant: TenantId, list: &mut Problems) {
         let now = self.now();
         let mut survey = WaitSurvey::default();
-        // The open executions of all tenants share one map, so those of this tenant are found through its tasks.
         let mut after = None;
         loop {
             after = self.deps.replica.read(|state| {
+                if after.is_none()
+                    && let Some(busy) = busy_tasks(tenant, state)
+                {
+                    for task in busy.into_iter().filter_map(|id| state.task(tenant, id)) {
+                        survey.inspect(task, caller, state, now);
+                    }
+                    return None;
+                }
+
+                // The open executions of all tenants share one map, so those of this tenant are found through its tasks.
                 let mut inspected = 0;
                 for task in state.tasks_of(tenant, after) {
                     inspected += 1 + survey.inspect(task, caller, state, now);
