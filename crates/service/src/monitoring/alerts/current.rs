@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::disk_forecast::DiskHistory;
 use super::disk_writers::WriterSamples;
-use super::evaluation::alerts_caller;
+use super::evaluation::{Round, alerts_caller};
 use super::service::read_rule;
 use super::{AlertMetric, AlertRule, AlertService, MetricRule};
 use crate::context::caller::Caller;
@@ -91,7 +91,8 @@ impl AlertService<'_> {
         if cached.is_some() {
             return Ok(cached);
         }
-        let Some(reading) = self.read_metric(caller, rule, true).await? else { return Ok(None) };
+        let mut round = Round::default();
+        let Some(reading) = self.read_metric(caller, rule, true, &mut round).await? else { return Ok(None) };
         let text: Arc<str> = reading.text.into();
         let ended = self.deps.clock.monotonic();
         let took = ended.saturating_sub(started);

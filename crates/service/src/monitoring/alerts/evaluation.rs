@@ -1,6 +1,6 @@
 //! Evaluates alert rules against current metrics, and raises and resolves their alerts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use escapement_base::codec::Since;
@@ -29,6 +29,24 @@ pub(super) const ALERTS_SUBJECT: &str = "alerts";
 pub(super) const PAGE: usize = 1_000;
 /// Up to this many executions, a window is measured exactly. With more, it is measured from rollups.
 const EXACT_WINDOW_MAX: u64 = 20_000;
+/// The exact windows that a round keeps for its later rules.
+const SHARED_WINDOWS_MAX: usize = 32;
+
+/// What was measured in a window: the tenant, the metric, and the window's start and end.
+type WindowKey = (TenantId, AlertMetric, Timestamp, Timestamp);
+/// The task and the value of each execution in a window.
+type WindowValues = Arc<[(TaskId, u64)]>;
+
+/// What the rules of one evaluation share, so that rules which differ only in their tasks or thresholds read a window once.
+///
+/// Invariant: all callers in a round see the same tasks of a tenant.
+#[derive(Default)]
+pub(super) struct Round {
+    /// The end of every rule's current window. The first rule that reads executions sets it.
+    now: Option<Timestamp>,
+    /// Oldest first.
+    windows: VecDeque<(WindowKey, WindowValues)>,
+}
 
 /// A period in which a rule would have alerted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +82,19 @@ impl<'a> AlertService<'a> {
         })
     }
 
+    /// As [`Self::check_alert`], for every rule in the cluster. A rule that cannot be evaluated is left to the next call.
+    #[boxed('a)]
+    pub async fn check_all_alerts(self) {
+        let mut round = Round::default();
+        for (tenant, name) in self.all_alerts() {
+            if let Err(error) = self.check_in_round(&tenant, &name, &mut round).await {
+                tracing::debug!(%tenant, alert = %name, %error, "cannot evaluate alert rule; will retry");
+            }
+            // A rule that finds its windows in the round waits for nothing.
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+
     /// Evaluates a rule against current metrics, and raises or resolves its alerts. Rules on results are left to
     /// [`Self::check_results`].
     ///
@@ -71,6 +102,10 @@ impl<'a> AlertService<'a> {
     /// [`ServiceError`]: retry after a short delay.
     #[boxed('a)]
     pub async fn check_alert(self, tenant: &str, name: &str) -> Result<(), ServiceError> {
+        self.check_in_round(tenant, name, &mut Round::default()).await
+    }
+
+    async fn check_in_round(self, tenant: &str, name: &str, round: &mut Round) -> Result<(), ServiceError> {
         let caller = alerts_caller(tenant, name);
         let Some(stored) = self.find_alert(tenant, name) else { return Ok(()) };
         let rule = read_rule(&stored)?;
@@ -80,7 +115,8 @@ impl<'a> AlertService<'a> {
             self.slow_executions(&caller, rule).await?
         } else {
             // An unknown value neither raises nor resolves an alert.
-            let Some(reading) = self.read_metric(&caller, &rule, !stored.raised.is_empty()).await? else {
+            let Some(reading) = self.read_metric(&caller, &rule, !stored.raised.is_empty(), round).await?
+            else {
                 return Ok(());
             };
             let reason = text.insert(reading.text.into()).clone();
@@ -124,6 +160,7 @@ impl<'a> AlertService<'a> {
         caller: &Caller,
         rule: &AlertRule,
         is_raised: bool,
+        round: &mut Round,
     ) -> Result<Option<Reading>, ServiceError> {
         let rule = match rule {
             AlertRule::Metric(rule) => rule,
@@ -134,7 +171,7 @@ impl<'a> AlertService<'a> {
             AlertMetric::DiskFree => self.read_disk_free(rule).await,
             AlertMetric::DiskFullIn => self.read_disk_forecast(caller, rule, is_raised).await,
             AlertMetric::QueueLength | AlertMetric::QueueAge => Some(self.read_queue(caller, rule)),
-            _ => self.read_executions(caller, rule).await?,
+            _ => self.read_executions(caller, rule, round).await?,
         })
     }
 
@@ -142,6 +179,7 @@ impl<'a> AlertService<'a> {
         self,
         caller: &Caller,
         rule: &MetricRule,
+        round: &mut Round,
     ) -> Result<Option<Reading>, ServiceError> {
         self.await_history(caller.consistency).await?;
         let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(None) };
@@ -149,17 +187,15 @@ impl<'a> AlertService<'a> {
         let mut scope = self.scope(caller, rule);
         let mut collector = RollupCollector::totals(self.scope(caller, rule));
         let mut windows = Vec::new();
-        for (from, to) in rule.periods(self.now()) {
+        let now = *round.now.get_or_insert_with(|| self.now());
+        for (from, to) in rule.periods(now) {
             let count: u64 =
                 models.quarter_hour_aggregates(tenant, (from, to))?.iter().map(|(_, it)| it.count()).sum();
             if count <= EXACT_WINDOW_MAX {
-                let query = ExecutionQuery { from: Some(from), to: Some(to), ..ExecutionQuery::newest(PAGE) };
-                let rows = self
-                    .execution_service()
-                    .latest_executions(caller, query, EXACT_WINDOW_MAX as usize)
-                    .await?;
-                let rows = rows.iter().filter(|row| scope.as_mut().is_none_or(|covers| covers(row.task)));
-                windows.push(rule.measure(rows.filter_map(|row| rule.value_of(row)).collect()));
+                let values = self.window_values(caller, tenant, rule, (from, to), round).await?;
+                let covered =
+                    values.iter().filter(|(task, _)| scope.as_mut().is_none_or(|covers| covers(*task)));
+                windows.push(rule.measure(covered.map(|(_, value)| *value).collect()));
                 continue;
             }
             // Parts of quarters are read execution by execution, which only the current window is worth.
@@ -170,6 +206,33 @@ impl<'a> AlertService<'a> {
             windows.push(rule.measure_rollups(std::iter::once(&std::mem::take(&mut collector.total))));
         }
         Ok(Some(rule.read_windows(windows)))
+    }
+
+    /// The values of a rule's metric in a window, also those of the tasks that the rule does not cover.
+    async fn window_values(
+        self,
+        caller: &Caller,
+        tenant: TenantId,
+        rule: &MetricRule,
+        (from, to): (Timestamp, Timestamp),
+        round: &mut Round,
+    ) -> Result<WindowValues, ServiceError> {
+        let key = (tenant, rule.figure, from, to);
+        if let Some((_, values)) = round.windows.iter().find(|(known, _)| *known == key) {
+            return Ok(values.clone());
+        }
+
+        let query = ExecutionQuery { from: Some(from), to: Some(to), ..ExecutionQuery::newest(PAGE) };
+        let rows =
+            self.execution_service().latest_executions(caller, query, EXACT_WINDOW_MAX as usize).await?;
+        let values: WindowValues =
+            rows.iter().filter_map(|row| Some((row.task, rule.value_of(row)?))).collect();
+
+        if round.windows.len() == SHARED_WINDOWS_MAX {
+            round.windows.pop_front();
+        }
+        round.windows.push_back((key, values.clone()));
+        Ok(values)
     }
 
     fn read_queue(self, caller: &Caller, rule: &MetricRule) -> Reading {

@@ -100,6 +100,34 @@ async fn a_rate_is_shown_and_resolved_with_its_current_value() {
 }
 
 #[actix_web::test]
+async fn rules_that_share_a_window_keep_their_own_tasks_and_metrics() {
+    let scene = Scene::start().await;
+    let alerts = scene.node.service.alert_service();
+    let of_others = r#"{"figure":"failure_rate","limit":0.4,"at_least":1,"tasks":{"labels":{"team":"qa"}}}"#;
+    // Rules are evaluated in the order of their names.
+    let rules = [
+        ("a", r#"{"figure":"duration","limit":"1s","at_least":1}"#, 0),
+        ("b", of_others, 0),
+        ("c", FAILURES, 1),
+        ("d", of_others, 0),
+    ];
+    for (name, text, _) in rules {
+        let rule = super::input::alert_rule(json::parse(text.as_bytes()).expect("JSON")).expect("valid");
+        alerts.put_alert(&scene.ada, name, rule).await.expect("saved");
+    }
+    scene.node.fail(scene.run().await);
+    scene.node.advance(1);
+    scene.fold().await;
+
+    alerts.check_all_alerts().await;
+
+    scene.fold().await;
+    for (name, _, raised) in rules {
+        assert_eq!(alerts.alert(&scene.ada, name).await.expect("it exists").raised.len(), raised, "{name}");
+    }
+}
+
+#[actix_web::test]
 async fn a_running_time_grows_until_the_execution_ends() {
     let scene = Scene::start().await;
     scene.put(r#"{"figure":"running_time","limit":"1s"}"#).await.expect("saved");
