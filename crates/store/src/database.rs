@@ -23,6 +23,7 @@ use super::leaf_files::LeafFiles;
 use super::leaves::{Leaves, Row};
 use super::memtable::{Changes, Memtable, batch_of};
 use super::opening::StorageOptions;
+use super::recent_leaves::RecentLeaves;
 use super::run::merge;
 
 /// The minimum memtable size that triggers a merge.
@@ -55,6 +56,7 @@ pub(crate) struct Database {
     is_closing: AtomicBool,
     index: RwLock<Arc<Index>>,
     files: LeafFiles,
+    recent: RecentLeaves,
     cache_bytes: u64,
     keys: Option<DataKeys>,
     path: PathBuf,
@@ -99,6 +101,7 @@ impl Database {
             is_closing: AtomicBool::new(false),
             index: RwLock::new(Arc::new(index)),
             files: LeafFiles::open(path)?,
+            recent: RecentLeaves::default(),
             cache_bytes: options.cache_bytes,
             keys,
             path: path.to_owned(),
@@ -138,7 +141,7 @@ impl Database {
         let memtables = self.memtables.read();
         match memtables.active.get(tree, key).or_else(|| memtables.frozen.get(tree, key)) {
             Some((_, value)) => Ok(value.map(<[u8]>::to_vec)),
-            None => self.leaves(tree).get(key),
+            None => self.recent.get(tree, key, || self.leaves(tree)),
         }
     }
 
@@ -254,6 +257,7 @@ impl Database {
             rewritten += step.rewritten;
             reclaiming.released += step.released;
             let readers_blocked = self.memtables.write();
+            self.recent.forget(tree);
             self.leaves(tree).apply(step)?;
             drop(readers_blocked);
 
@@ -268,12 +272,13 @@ impl Database {
     pub(crate) fn clear(&self, tree: Tree) -> io::Result<()> {
         self.merge()?;
         let mut reclaiming = self.merging.lock();
-        let tree = self.leaves(tree).tree;
-        if tree.first()?.is_none() {
+        let leaves = self.leaves(tree).tree;
+        if leaves.first()?.is_none() {
             return Ok(());
         }
         let readers_blocked = self.memtables.write();
-        tree.clear()?;
+        self.recent.forget(tree);
+        leaves.clear()?;
         drop(readers_blocked);
         *reclaiming = Reclaiming::default();
         // Sync now, so that later journal writes cannot become durable before the clear.

@@ -3,17 +3,15 @@
 //! sled stores the [`Location`] of each leaf. Invariant: a leaf is synced before sled receives its location,
 //! because sled may make that durable at any time. Does not contain: which leaves are still in use.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use super::journal::numbered_files;
-use super::run::Run;
 
 /// The file name prefix; the number follows.
 pub(crate) const PREFIX: &str = "leaves.";
@@ -23,10 +21,6 @@ const FILE_BYTES: u32 = if cfg!(test) { 256 << 10 } else { 4 << 20 };
 const BUFFER_BYTES: usize = 64 << 10;
 /// The first byte of a location, at least two bit flips away from those of leaves and standalone rows.
 const LOCATION: u8 = 0x30;
-/// Decoded leaves that are kept. That covers the rows of the tasks that one request can create.
-const RECENT_LEAVES: usize = 64;
-/// A leaf with more bytes of rows is not kept. It has a single long row.
-const RECENT_LEAF_BYTES_MAX: usize = 16 << 10;
 
 /// Where a leaf is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +49,6 @@ impl Location {
 pub(crate) struct LeafFiles {
     directory: PathBuf,
     newest: Mutex<NewestFile>,
-    /// Newest first. No location is used twice, so they are never outdated.
-    recent: Mutex<VecDeque<(Location, Arc<Run>)>>,
 }
 
 struct NewestFile {
@@ -85,7 +77,7 @@ impl LeafFiles {
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         let number = numbered_files(directory, PREFIX)?.pop().unwrap_or(0);
         let newest = Mutex::new(NewestFile { number, length: 0, writer: None });
-        Ok(Self { directory: directory.to_owned(), newest, recent: Mutex::default() })
+        Ok(Self { directory: directory.to_owned(), newest })
     }
 
     fn path_of(&self, file: u64) -> PathBuf {
@@ -141,26 +133,6 @@ impl LeafFiles {
             }
             outcome => outcome.map(|()| leaf),
         }
-    }
-
-    /// The rows of a leaf, which `read` returns unless it has done so recently. Tasks that are due together are read in
-    /// about the order of their keys, and would otherwise each decode the same leaf.
-    pub(crate) fn recent_rows(
-        &self,
-        location: Location,
-        read: impl FnOnce() -> io::Result<Run>,
-    ) -> io::Result<Arc<Run>> {
-        if let Some((_, rows)) = self.recent.lock().iter().find(|(known, _)| *known == location) {
-            return Ok(rows.clone());
-        }
-
-        let rows = Arc::new(read()?);
-        if rows.as_bytes().len() <= RECENT_LEAF_BYTES_MAX {
-            let mut recent = self.recent.lock();
-            recent.truncate(RECENT_LEAVES - 1);
-            recent.push_front((location, rows.clone()));
-        }
-        Ok(rows)
     }
 
     /// The length of each file, by its number.

@@ -64,11 +64,7 @@ impl Leaves<'_> {
     /// The value of a row.
     pub(crate) fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         let Some((first, stored)) = self.leaf_of(key)? else { return Ok(None) };
-        let rows = match self.files.zip(Location::decode(&stored)) {
-            Some((files, location)) => files.recent_rows(location, || self.open(&first, &stored))?,
-            None => self.open(&first, &stored)?.into(),
-        };
-        Ok(rows.get(key).and_then(|(_, value)| value).map(<[u8]>::to_vec))
+        Ok(self.open(&first, &stored)?.get(key).and_then(|(_, value)| value).map(<[u8]>::to_vec))
     }
 
     /// Rows in `[from, to)`, ascending or descending, with the changes `newer` applied. `newer` must cover
@@ -168,11 +164,11 @@ impl Leaves<'_> {
     }
 
     /// The leaf that would contain a key.
-    fn leaf_of(&self, key: &[u8]) -> io::Result<Option<(sled::IVec, sled::IVec)>> {
+    pub(crate) fn leaf_of(&self, key: &[u8]) -> io::Result<Option<(sled::IVec, sled::IVec)>> {
         Ok(self.tree.range::<&[u8], _>(..=key).next_back().transpose()?)
     }
 
-    fn open(&self, first: &[u8], stored: &[u8]) -> io::Result<Run> {
+    pub(crate) fn open(&self, first: &[u8], stored: &[u8]) -> io::Result<Run> {
         match self.files.zip(Location::decode(stored)) {
             Some((files, location)) => rows_of(self.cipher, self.name, first, &files.read(location)?),
             None => rows_of(self.cipher, self.name, first, stored),

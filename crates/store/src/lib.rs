@@ -25,6 +25,7 @@ mod memtable;
 mod merger;
 mod opening;
 mod quarantine;
+mod recent_leaves;
 mod record;
 mod recovery;
 mod rewriting;

@@ -1,10 +1,12 @@
 //! The memtable: writes that are not in the leaves yet, as readers see them.
 //!
 //! Each batch adds a sorted run to its trees. Runs of similar length are merged, so that a reader searches
-//! few of them.
+//! few of them. A filter of its keys lets the reader of one row skip most long runs.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::{Arc, OnceLock};
 
 use escapement_history::ports::{Tree, Write};
 
@@ -12,6 +14,10 @@ use super::run::{RowChange, Run, merge};
 
 /// Runs of this size are no longer merged, because merging temporarily doubles their memory.
 const RUN_BYTES_MAX: usize = 1 << 20;
+/// A shorter run is searched without a filter.
+const FILTERED_ROWS_MIN: usize = 256;
+/// Keys for each word of a filter. About 2 % of the missing keys then pass it.
+const KEYS_PER_WORD: usize = 4;
 
 /// The changes of one write.
 pub(crate) type Batch = Vec<(Tree, Run)>;
@@ -28,10 +34,41 @@ pub(crate) fn batch_of(writes: &[Write]) -> Batch {
     trees.into_iter().map(|(tree, changes)| (tree, Run::sorted(changes))).collect()
 }
 
+#[derive(Debug)]
+struct FilteredRun {
+    run: Run,
+    /// A Bloom filter. The first reader of a single row builds it, because most trees have none.
+    filter: OnceLock<Vec<u64>>,
+}
+
+impl FilteredRun {
+    fn may_have(&self, hash: u64) -> bool {
+        let filter = self.filter.get_or_init(|| {
+            let mut filter = vec![0; self.run.len().div_ceil(KEYS_PER_WORD)];
+            for (key, _) in self.run.iter() {
+                let (word, bits) = filter_bits(hash_of(key), filter.len());
+                filter[word] |= bits;
+            }
+            filter
+        });
+        let (word, bits) = filter_bits(hash, filter.len());
+        filter[word] & bits == bits
+    }
+}
+
+fn hash_of(key: &[u8]) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(key)
+}
+
+/// The word of a filter that has a key, and the key's two bits in it.
+fn filter_bits(hash: u64, words: usize) -> (usize, u64) {
+    ((hash >> 32) as usize % words, (1 << (hash % 64)) | (1 << ((hash >> 6) % 64)))
+}
+
 /// The runs of each tree, oldest first. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Memtable {
-    runs: BTreeMap<Tree, Vec<Arc<Run>>>,
+    runs: BTreeMap<Tree, Vec<Arc<FilteredRun>>>,
     bytes: usize,
 }
 
@@ -46,21 +83,24 @@ impl Memtable {
             self.bytes += run.as_bytes().len();
             let runs = self.runs.entry(tree).or_default();
             while let Some(older) =
-                runs.pop_if(|older| older.as_bytes().len() < RUN_BYTES_MAX.min(2 * run.as_bytes().len()))
+                runs.pop_if(|older| older.run.as_bytes().len() < RUN_BYTES_MAX.min(2 * run.as_bytes().len()))
             {
-                run = older.merged(&run);
+                run = older.run.merged(&run);
             }
-            runs.push(Arc::new(run));
+            runs.push(Arc::new(FilteredRun { run, filter: OnceLock::new() }));
         }
     }
 
-    fn runs(&self, tree: Tree) -> &[Arc<Run>] {
+    fn runs(&self, tree: Tree) -> &[Arc<FilteredRun>] {
         self.runs.get(&tree).map_or(&[], Vec::as_slice)
     }
 
     /// The latest change of a row.
     pub(crate) fn get(&self, tree: Tree, key: &[u8]) -> Option<RowChange<'_>> {
-        self.runs(tree).iter().rev().find_map(|run| run.get(key))
+        let hash = LazyCell::new(|| hash_of(key));
+        let newest_first = self.runs(tree).iter().rev();
+        let mut candidates = newest_first.filter(|it| it.run.len() < FILTERED_ROWS_MIN || it.may_have(*hash));
+        candidates.find_map(|it| it.run.get(key))
     }
 
     /// The latest change of each row in a half-open key range, or of all rows without `range`.
@@ -69,10 +109,11 @@ impl Memtable {
     }
 }
 
-fn changes_in<'a>(runs: &'a [Arc<Run>], range: Option<(&[u8], &[u8])>, reverse: bool) -> Changes<'a> {
+fn changes_in<'a>(runs: &'a [Arc<FilteredRun>], range: Option<(&[u8], &[u8])>, reverse: bool) -> Changes<'a> {
     match runs {
         [] => Box::new(std::iter::empty()),
-        [run] => {
+        [only] => {
+            let run = &only.run;
             let positions = range.map_or(0..run.len(), |(from, to)| run.between(from, to));
             let changes = positions.map(|position| run.at(position));
             if reverse { Box::new(changes.rev()) } else { Box::new(changes) }

@@ -268,6 +268,37 @@ fn reads_match_a_map_wherever_rows_are_stored() {
     }
 }
 
+/// Batches are long enough for a filter, and reads between the merges fill the cache of leaves.
+#[test]
+fn single_rows_are_current_across_merges_and_a_clear() {
+    let directory = tempfile::tempdir().expect("temporary directory");
+    let storage = open(directory.path());
+    let mut random = StdRng::seed_from_u64(1);
+    let mut expected = BTreeMap::new();
+    for round in 0..9_u8 {
+        let mut batch = Vec::new();
+        for _ in 0..400 {
+            let key = random.random_range(0..1_500_u32).to_be_bytes().to_vec();
+            let value = random.random_bool(0.8).then(|| vec![round; 50]);
+            expected.insert(key.clone(), value.clone());
+            batch.push(Write { tree: Tree::Summaries, key, value });
+        }
+        storage.write(batch).expect("write");
+        if round % 2 == 1 {
+            storage.disk.database.merge().expect("merged");
+        } else if round == 6 {
+            storage.clear(Tree::Summaries).expect("cleared");
+            expected.clear();
+        }
+
+        for key in (0..1_600_u32).map(|number| number.to_be_bytes().to_vec()) {
+            let found = storage.get(Tree::Summaries, &key).expect("get");
+            assert_eq!(found, expected.get(&key).cloned().flatten(), "round {round}, {key:?}");
+            assert_eq!(storage.get(Tree::Executions, &key).expect("get"), None);
+        }
+    }
+}
+
 #[test]
 fn an_interrupted_merge_is_redone_from_the_journal() {
     let directory = tempfile::tempdir().expect("temporary directory");
