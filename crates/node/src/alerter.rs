@@ -37,11 +37,7 @@ async fn sample_disks(service: &Service) {
 async fn evaluate_while_leading(service: &Service, mut leadership: watch::Receiver<Leadership>) {
     while leadership.wait_for(|now| now.leading).await.is_ok() {
         let started = service.clock().monotonic();
-        for (tenant, name) in service.alert_service().all_alerts() {
-            if let Err(error) = service.alert_service().check_alert(&tenant, &name).await {
-                tracing::debug!(%tenant, alert = %name, %error, "cannot evaluate alert rule; will retry");
-            }
-        }
+        service.alert_service().check_all_alerts().await;
         let elapsed = service.clock().monotonic().saturating_sub(started);
         tokio::time::sleep(EVALUATION_INTERVAL.max(elapsed * PAUSE_FACTOR)).await;
     }
