@@ -1,7 +1,7 @@
 //! Runs a node: reads the configuration, assembles the node, and serves until it is signalled to stop.
 //!
 //! The Raft log has its own threads, so a slow request or actor cannot cause an election. The actors share
-//! the main thread, and the HTTP workers have their own.
+//! the main thread. `docs/decisions/0047-threads-of-a-node.md` lists the other threads.
 
 use std::future::Future;
 use std::net::{SocketAddr, TcpListener};
