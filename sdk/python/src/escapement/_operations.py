@@ -1045,6 +1045,12 @@ class Operations:
             headers={"Idempotency-Key": idempotency_key}, body=body)
 
     @Operation
+    def plan_tasks(self, body: m.TasksToPlan) -> Call[m.TaskPlans]:
+        """Plans several tasks, each as `plan_task_by_name` does, and returns what would change in each. Changes
+        nothing."""
+        return Call("POST", "/api/scheduled-tasks/plan", body=body)
+
+    @Operation
     def list_upcoming_fires(self, *, limit: int | None = None,
         consistency: str | None = None) -> Call[m.ListUpcomingFire]:
         """Lists the next fires across all tasks, in order."""

@@ -115,6 +115,7 @@ ChangePart = TypedDict("ChangePart", {"action": str, "after": NotRequired[dict[s
     "before": NotRequired[dict[str, Any] | None], "is_overtaken": NotRequired[bool], "kind": str, "name": str,
     "subject": str})
 ChangedOccurrence = TypedDict("ChangedOccurrence", {"at": str, "do": str, "done": bool, "to": str | None})
+ChangedTaskField = TypedDict("ChangedTaskField", {"after": Any, "before": Any, "field": str})
 Checkpoint = TypedDict("Checkpoint", {"at": str, "cluster": str, "key": str, "log_index": int, "signature": str,
     "tenants": "list[ChainCheckpoint]"})
 CircuitBreaker = TypedDict("CircuitBreaker", {"failure_threshold": int, "open_for": str})
@@ -445,7 +446,7 @@ Pool = TypedDict("Pool", {"capacity": int, "held_by": "list[Holder]", "members":
 PoolCapacity = TypedDict("PoolCapacity", {"capacity": int, "held_by": NotRequired["list[Holder]"],
     "members": NotRequired[list[str]], "members_held": NotRequired[dict[str, str]],
     "waiting_by": NotRequired["list[Holder]"]})
-Problem = TypedDict("Problem", {"code": str, "correlation_id": str, "detail": str,
+Problem = TypedDict("Problem", {"applied": NotRequired[int], "code": str, "correlation_id": str, "detail": str,
     "errors": NotRequired["list[FieldError]"], "execution_id": NotRequired[str | None], "status": int,
     "subcode": NotRequired[str], "title": str, "type": str})
 ProblemRemedy = TypedDict("ProblemRemedy", {"command": str, "purpose": str})
@@ -583,7 +584,7 @@ Task = TypedDict("Task", {"action": "Action", "calendars": NotRequired[list[str]
     "trigger": "Trigger", "updated_at": str, "verdict": NotRequired[str], "version": int,
     "warnings": NotRequired[list[str]], "workspace": NotRequired["TaskWorkspace | None"]})
 TaskChanges = TypedDict("TaskChanges", {"delete": NotRequired[list[str]], "force": NotRequired[bool],
-    "tasks": NotRequired["list[TaskDefinition]"]})
+    "split": NotRequired[bool], "tasks": NotRequired["list[TaskDefinition]"]})
 TaskChangesResult = TypedDict("TaskChangesResult", {"changed": list[str], "created": list[str], "deleted": list[str],
     "warnings": list[str]})
 TaskDefinition = TypedDict("TaskDefinition", {"action": "Action", "calendars": NotRequired[list[str]],
@@ -609,6 +610,9 @@ TaskHosts = TypedDict("TaskHosts", {"batch": NotRequired[list[Any] | None], "if_
     "stop_after_failures": NotRequired[int | None], "wait": NotRequired[str | None]})
 TaskLoan = TypedDict("TaskLoan", {"host": str, "recalled": bool, "unreported": int, "until": str})
 TaskPlan = TypedDict("TaskPlan", {"change": "Change", "task": "TaskDefinition", "warnings": list[str]})
+TaskPlanSummary = TypedDict("TaskPlanSummary", {"change": NotRequired["Change"], "fields": "list[ChangedTaskField]",
+    "id": NotRequired[str], "paused": bool, "problem": NotRequired[dict[str, Any]], "warnings": list[str]})
+TaskPlans = TypedDict("TaskPlans", {"plans": "list[TaskPlanSummary]"})
 TaskScope = TypedDict("TaskScope", {"kinds": NotRequired[list[str]], "labels": NotRequired[dict[str, str]],
     "names": NotRequired[list[str]], "opt_in": NotRequired[bool]})
 TaskVersion = TypedDict("TaskVersion", {"at": str, "by": str, "changed": list[str] | None,
@@ -616,6 +620,7 @@ TaskVersion = TypedDict("TaskVersion", {"at": str, "by": str, "changed": list[st
 TaskWorkspace = TypedDict("TaskWorkspace", {"depth": NotRequired[int | None], "git": NotRequired[str | None],
     "known_hosts": NotRequired[str | None], "lfs": NotRequired[bool | None], "ref": NotRequired[str | None],
     "ssh_key": NotRequired[str | None], "submodules": NotRequired[bool | None], "token": NotRequired[str | None]})
+TasksToPlan = TypedDict("TasksToPlan", {"tasks": NotRequired["list[TaskDefinition]"]})
 TeamsChannel = TypedDict("TeamsChannel", {"type": Literal['teams'], "url": str})
 Tenant = TypedDict("Tenant", {"copies_on": list[str], "load": "TenantLoad | None", "name": str, "paused": bool,
     "phase": "TenantPhase", "shard": str, "target": str | None})

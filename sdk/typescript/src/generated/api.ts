@@ -2862,6 +2862,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/scheduled-tasks/plan": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Plans several tasks, each as `plan_task_by_name` does, and returns what would change in each. Changes nothing.
+         * @description Requires `tasks.create` (granted by the role `editor`).
+         */
+        post: operations["plan_tasks"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/scheduled-tasks/upcoming": {
         parameters: {
             query?: never;
@@ -5015,6 +5035,15 @@ export interface components {
             done: boolean;
             /** @description The new time. */
             to: string | null;
+        };
+        /** @description A field in which a planned task differs from the existing one. */
+        ChangedTaskField: {
+            /** @description Its planned value. */
+            after: unknown;
+            /** @description Its present value. */
+            before: unknown;
+            /** @description Its name. */
+            field: string;
         };
         /**
          * @description The channel that delivers messages. Strings may reference secrets as `{{secrets.NAME}}`. Secret values are
@@ -8966,6 +8995,11 @@ export interface components {
         };
         /** @description Problem details (RFC 9457). */
         Problem: {
+            /**
+             * Format: int32
+             * @description For an apply with `split`: how many changes were made before the error, if any.
+             */
+            applied?: number;
             /** @description The machine-readable error code. */
             code: string;
             /** @description The id under which the node's log has more details. */
@@ -10270,7 +10304,7 @@ export interface components {
         };
         /**
          * @description The desired state of tasks. At most 512 may differ from the current state, with 240 KiB of definitions
-         *     in total.
+         *     in total, unless `split` is set.
          */
         TaskChanges: {
             /** @description The ids of tasks to delete. Unknown ids are ignored. */
@@ -10280,6 +10314,12 @@ export interface components {
              *     them has a value for it. Default: `false`.
              */
             force?: boolean;
+            /**
+             * @description Validate all changes together, and then make them in as many atomic steps as they need, predecessors first. If a
+             *     step fails, the earlier ones stay, and repeating the request makes the rest. The request ignores an idempotency
+             *     key, cannot be a dry run, and returns only the warnings about what the changes break. Default: `false`.
+             */
+            split?: boolean;
             /** @description Tasks to create or replace by name, in any order. They may depend on each other. */
             tasks?: components["schemas"]["TaskDefinition"][];
         };
@@ -10530,6 +10570,26 @@ export interface components {
             /** @description Warnings about input that would be accepted but is probably unintended. */
             warnings: string[];
         };
+        /** @description What saving one task would do. It has either `change` or `problem`. */
+        TaskPlanSummary: {
+            /** @description The planned change. */
+            change?: components["schemas"]["Change"];
+            /** @description The fields in which the existing task differs. */
+            fields: components["schemas"]["ChangedTaskField"][];
+            /** @description The id of the task, if it exists. */
+            id?: string;
+            /** @description Whether the task would be paused. */
+            paused: boolean;
+            /** @description Why the task would be refused: problem details, with pointers into that task. */
+            problem?: Record<string, unknown>;
+            /** @description Warnings about input that would be accepted but is probably unintended. */
+            warnings: string[];
+        };
+        /** @description The plans for several tasks. */
+        TaskPlans: {
+            /** @description One for each task of the request, in its order. */
+            plans: components["schemas"]["TaskPlanSummary"][];
+        };
         /** @description Selects the tasks that match all given criteria. An empty scope selects every task. */
         TaskScope: {
             /** @description Tasks of one of these kinds. */
@@ -10582,6 +10642,11 @@ export interface components {
             submodules?: boolean | null;
             /** @description The password for an HTTP repository, as `{{secrets.NAME}}`. */
             token?: string | null;
+        };
+        /** @description The tasks to plan. */
+        TasksToPlan: {
+            /** @description Up to 10,000 tasks. Each is planned by itself, against the stored tasks. */
+            tasks?: components["schemas"]["TaskDefinition"][];
         };
         /** @description A Microsoft Teams workflow that posts the messages it receives. */
         TeamsChannel: {
@@ -18322,6 +18387,40 @@ export interface operations {
                 };
             };
             /** @description The key is invalid */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            default: components["responses"]["Problem"];
+        };
+    };
+    plan_tasks: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["TasksToPlan"];
+            };
+        };
+        responses: {
+            /** @description A plan or a problem for each task */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TaskPlans"];
+                };
+            };
+            /** @description The body is not a list under `tasks`, or has too many */
             422: {
                 headers: {
                     [name: string]: unknown;
