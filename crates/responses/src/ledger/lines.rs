@@ -1,6 +1,7 @@
 //! The ledger as JSON: a whole range as JSON Lines, and a page, which is joined from such lines.
 //!
 //! Invariant: the summary is the first line. The tasks follow by name, and then the items, oldest first.
+//! [`END_LINE`] is the last line.
 
 use std::iter::once;
 use std::sync::Arc;
@@ -16,6 +17,9 @@ use super::{LedgerItem, LedgerPage, LedgerTask, LedgerTotals, Position, Selectio
 /// Enough for the line of a usual item.
 const LINE_BYTES: usize = 512;
 
+/// Shows that a ledger is complete. A proxy may end a response normally although the node broke it off.
+pub const END_LINE: &[u8] = b"{\"end\":true}\n";
+
 /// The fields of a [`LedgerPage`] that describe the whole range.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LedgerSummary {
@@ -29,7 +33,7 @@ pub struct LedgerSummary {
     pub totals: LedgerTotals,
 }
 
-/// A line, which has one of these fields. A line of a newer release may have none.
+/// A line, which has one of these fields. [`END_LINE`] has none, and a line of a newer release may have none.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LedgerLine<Summary = LedgerSummary, Task = LedgerTask, Item = LedgerItem> {
     /// The range and its totals.
@@ -120,7 +124,8 @@ impl LedgerPage {
     pub fn into_lines(self) -> Document<'static> {
         let Self { from, to, as_of, totals, tasks, items, next_cursor: _ } = self;
         let summary = once(summary_line(LedgerSummary { from, to, as_of, totals }));
-        Document::of(summary.chain(tasks.into_iter().map(task_line)).chain(items.into_iter().map(item_line)))
+        let lines = summary.chain(tasks.into_iter().map(task_line)).chain(items.into_iter().map(item_line));
+        Document::of(lines.chain(once(END_LINE.to_vec())))
     }
 }
 
@@ -179,7 +184,7 @@ impl<'a> Selection<'a> {
     /// The summary, the tasks, and all occurrences with some verdicts, as JSON Lines.
     pub fn lines(self: Arc<Self>, verdicts: &[Verdict]) -> Document<'a> {
         let (listed, _) = self.listed(verdicts, None, usize::MAX);
-        Document::of(self.each_line(true, listed))
+        Document::of(self.each_line(true, listed).chain(once(END_LINE.to_vec())))
     }
 
     /// A [`LedgerPage`] of the occurrences with some verdicts. `cursor` encodes its last position if more follow.

@@ -8,7 +8,7 @@ use escapement_domain::executions::state::Status;
 
 use super::document::Document;
 use super::export::Evidence;
-use super::lines::{LedgerLine, PageWriter};
+use super::lines::{END_LINE, LedgerLine, PageWriter};
 use super::*;
 
 const FIRST: Day = Day(20_000);
@@ -36,6 +36,8 @@ fn text(document: Document<'_>) -> String {
 fn joined_lines_are_exactly_a_serialized_page() {
     for (tasks, verdicts) in [(0, &Verdict::ALL[..]), (3, &[Verdict::Done][..]), (3, &Verdict::ALL[..])] {
         let lines = text(failures(tasks, 2, Box::new(|_| None)).lines(verdicts));
+        assert!(lines.as_bytes().ends_with(END_LINE), "{lines}");
+
         let mut writer = PageWriter::default();
         let mut joined = Vec::new();
         for line in lines.lines().chain([r#"{"added_later":1}"#]) {

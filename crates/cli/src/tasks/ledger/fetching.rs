@@ -10,6 +10,7 @@ use escapement_client::ledger::{LineSplitter, Receiver};
 use escapement_client::screen::Screen;
 use escapement_domain::monitoring::ledger::Verdict;
 use escapement_responses::ledger::document::Document;
+use escapement_responses::ledger::lines::END_LINE;
 use escapement_responses::ledger::{LedgerPage, PAGE_MAX, PROBLEMS_HEADER};
 use escapement_service::tasks::ledger::LedgerQuery;
 use reqwest::StatusCode;
@@ -85,7 +86,13 @@ pub(crate) async fn fetch_lines(
         }
         response => {
             let mut splitter = LineSplitter::default();
-            each_chunk(response?, &mut |chunk| splitter.split(chunk, receive)).await
+            let mut is_complete = false;
+            let mut take = |line: &[u8]| {
+                is_complete |= line == END_LINE;
+                receive(line)
+            };
+            each_chunk(response?, &mut |chunk| splitter.split(chunk, &mut take)).await?;
+            if is_complete { Ok(()) } else { Err(interruption("ledger", "its last line is missing")) }
         }
     }
 }
