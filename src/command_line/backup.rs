@@ -12,8 +12,9 @@ use escapement_audit::Archive;
 use escapement_audit::backup::{
     AttemptFile, Backup, FileSource, Manifest, NewFile, Rescued, Verified, rescue,
 };
-use escapement_cli::admin::cluster::download::{download, interruption, unusable};
+use escapement_cli::admin::cluster::download::{download, unusable};
 use escapement_cli::context::data_source::DataSource;
+use escapement_cli::context::interruption::interruption;
 use escapement_cli::context::master_key::{ADVICE, MasterKeyOptions};
 use escapement_client::client::{Client, Request};
 use escapement_client::connection::{ConnectionOptions, Output};

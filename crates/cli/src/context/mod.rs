@@ -8,6 +8,7 @@ pub mod data_source;
 pub(crate) mod date_range;
 pub(crate) mod fetching;
 pub(crate) mod hosts;
+pub mod interruption;
 pub(crate) mod listing;
 pub mod master_key;
 pub(crate) mod parameters;

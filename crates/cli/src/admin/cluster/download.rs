@@ -9,6 +9,7 @@ use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_responses::cluster::Cluster;
 
+use crate::context::interruption::interruption;
 use crate::context::master_key::ADVICE;
 
 /// Timeout for the start of the response and for each chunk.
@@ -21,12 +22,6 @@ pub fn unusable(path: &Path) -> impl Fn(BackupError) -> Failure {
         let failure = Failure::stopped(format!("{}: {reason}", path.display()));
         if matches!(error, BackupError::Locked(_)) { failure.advise(ADVICE) } else { failure }
     }
-}
-
-/// The failure of a download that ended early.
-pub fn interruption(what: &str, reason: &str) -> Failure {
-    Failure::stopped(format!("the {what} was interrupted: {reason}"))
-        .advise("retry, or use another node with --address; see the node's log for details")
 }
 
 /// Streams a response into the file that will be named `path`, and returns its size.

@@ -15,7 +15,7 @@ use escapement_responses::ledger::{LedgerPage, PAGE_MAX, PROBLEMS_HEADER};
 use escapement_service::tasks::ledger::LedgerQuery;
 use reqwest::StatusCode;
 
-use crate::admin::cluster::download::interruption;
+use crate::context::interruption::interruption;
 
 /// How long a node may send nothing.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
