@@ -129,7 +129,7 @@ fn undone_work_is_listed_under_faults() {
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn upgrade_seeds_pass_with_work_under_both_formats() {
-    let shortfalls = check_seed_passes(Profile::Upgrade, 2, 18_000).shortfalls;
+    let shortfalls = check_seed_passes(Profile::Upgrade, 3, 18_000).shortfalls;
     assert!(!shortfalls.iter().any(|shortfall| shortfall.contains("the adoption")), "{shortfalls:?}");
 }
 
