@@ -4,6 +4,7 @@
 
 mod address_update;
 mod artifacts;
+mod background;
 mod backups;
 mod builtin_guard;
 mod certificates;

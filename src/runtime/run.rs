@@ -12,18 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use escapement_actors::concurrency;
-use escapement_actors::local_replica::LocalReplica;
 use escapement_actors::ports::Clock as _;
 use escapement_agent::allocator;
 use escapement_agent::service_manager::{notify_ready, notify_restarting, notify_stopping};
 use escapement_base::collecting::CollectTree as _;
 use escapement_base::identifier::NodeId;
 use escapement_executor::{keep_files_private, raise_open_file_limit};
-use escapement_history::projection::Projections;
 use escapement_http::{OnceLink, ServeError, ServeOptions};
 use escapement_node::assembly::{Node, NodeDependencies};
 use escapement_node::clock::{SystemClock, SystemEntropy};
-use escapement_node::recovery::record_recoveries;
 use escapement_node::repairer::Repairer;
 use escapement_node::repairs::{FileKind, Repair, Repairs};
 use escapement_raft::{
@@ -36,30 +33,27 @@ use escapement_store::key_command::cancel_key_commands;
 use escapement_store::{
     DiskFiles, SledStorage, StorageOptions, master_key_of, quarantine_storage, remove_residual_data,
 };
-use escapement_telemetry::{Metrics, Spans, Tracing, start_logging, trace_executions};
+use escapement_telemetry::{Metrics, Spans, Tracing, start_logging};
 use futures::FutureExt as _;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::address_update::announce_address;
-use super::artifacts::{ArtifactUpkeep, file_retention, keep_second_copies, open_disk};
+use super::artifacts::{ArtifactUpkeep, open_disk};
+use super::background::spawn_background_tasks;
 use super::certificates::Certificates;
-use super::cluster_log::log_cluster_changes;
 use super::demo::Demo;
 use super::environment::{Credentials, Telemetry, build_environment};
-use super::erasing::Eraser;
-use super::eviction::{Eviction, start_evicting};
-use super::host::{NodeHost, record_own_samples};
+use super::eviction::Eviction;
+use super::host::NodeHost;
 use super::keys::{data_keys, key_change_recorder, watch_token_keys};
-use super::log_compaction::LogCompaction;
-use super::observer::{count_outcomes, sample_raft_on_scrape};
 use super::ping_keys::store_migrated_ping_keys;
 use super::readiness::{OPTIONAL_STEP_TIMEOUT, registration};
 use super::reloading::Reloader;
-use super::retention::{EventRetention, PruneTimer, Retention};
+use super::retention::PruneTimer;
 use super::run_error::{RunError, listen_error, system};
-use super::scrub::{Scrub, repair_data_key};
-use super::spare_space::{keep_spare_space, make_room};
+use super::scrub::repair_data_key;
+use super::spare_space::make_room;
 use super::zone_updates::{adopt_newest_zone_data, watch_zone_data};
 use super::{discovery, modes, shards};
 use crate::config::{Config, MasterKeySource, NodeConfig, NodeTls};
@@ -419,57 +413,6 @@ fn serve_options(
     })
 }
 
-/// Spawns the node's background tasks, such as retention, repair and metrics.
-fn spawn_background_tasks(
-    config: &Config,
-    node_config: &NodeConfig,
-    node: &Node,
-    metrics: Metrics,
-    spans: Spans,
-    timer: &PruneTimer,
-) {
-    let service = node.service.clone();
-    let id = node_config.id;
-    concurrency::spawn_local(async move { service.write_activities(id).await });
-    let service = node.service.clone();
-    concurrency::spawn_local(async move { service.schedule_service().keep_schedules_indexed().await });
-    let replica = node.replica.clone();
-    let projections = node.projections.clone();
-    concurrency::spawn_local(Retention::of(config).run(replica.clone(), projections.clone(), timer.clone()));
-    concurrency::spawn_local(keep_second_copies(node.service.clone(), file_retention(config)));
-    concurrency::spawn_local(record_own_samples(node.service.clone(), node.id, node_config.data.clone()));
-    node.service.alert_service().watch_disks(config.keep_history_bytes());
-    concurrency::spawn_local(EventRetention::new(config, &node_config.data, node).run(timer.clone()));
-    let group = node.group.clone();
-    let data = node_config.data.clone();
-    let eraser = Eraser { replica: replica.clone(), projections: projections.clone(), group, data };
-    concurrency::spawn_local(eraser.run());
-    concurrency::spawn_local(
-        LogCompaction::new(node, &node_config.data, timer.disk_space.clone(), &log_options(config)).run(),
-    );
-    start_evicting(node_config.data.clone(), &node.replica, timer.disk_space.clone());
-    concurrency::spawn_local(keep_spare_space(node_config.data.clone(), timer.disk_space.clone()));
-    concurrency::spawn_local(
-        Repairs::of(&node_config.data).keep_submitting(node.service.clone(), node_config.id),
-    );
-    concurrency::spawn_local(record_recoveries(
-        node.group.clone(),
-        Repairs::of(&node_config.data),
-        metrics.clone(),
-    ));
-    concurrency::spawn_local(Scrub::new(config, &node_config.data, node, metrics.clone()).run());
-    concurrency::spawn_local(count_outcomes(replica.clone(), metrics.clone()));
-    concurrency::spawn_local(trace_executions(replica.clone(), spans, metrics.clone()));
-    concurrency::spawn_local(log_cluster_changes(node.group.clone(), config.raft.heartbeat));
-    concurrency::spawn_local(super::memory::keep_limits_current(node, timer.disk_space.clone()));
-    sample_raft_on_scrape(node.group.clone(), &metrics);
-    let service = node.service.clone();
-    node.upkeep.spawn(move || {
-        concurrency::spawn_local(super::task_health::sample(service, metrics.clone()));
-        sample_gauges(replica, projections, metrics)
-    });
-}
-
 /// If the read models are damaged, logs that once, records the rebuild and returns the error.
 fn damaged(storage: &SledStorage, data: &Path) -> Option<RunError> {
     let error = storage.damage()?;
@@ -532,7 +475,7 @@ async fn peers(
     Ok((Arc::new(transport), formation))
 }
 
-fn log_options(config: &Config) -> Options {
+pub(super) fn log_options(config: &Config) -> Options {
     let raft = &config.raft;
     Options {
         heartbeat: raft.heartbeat,
@@ -560,22 +503,4 @@ async fn enter_cluster(node: &Node, config: &NodeConfig, membership: Membership)
 
     let service = node.service.clone();
     concurrency::spawn_local(registration(node, config).map(move |()| service.set_starting(false)));
-}
-
-/// Samples the gauges once per second.
-async fn sample_gauges(replica: Arc<LocalReplica>, projections: Projections, metrics: Metrics) {
-    let number = |value: usize| i64::try_from(value).unwrap_or(i64::MAX);
-    loop {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        replica.read(|state| {
-            metrics.queue_depth.set(number(state.queue_depth()));
-            metrics.breakers_are(state.queue().breakers().map(|(_, _, known)| known.state.name()));
-            metrics.notifications.sample(state.notifications());
-            metrics.monitors.sample(state);
-            metrics.memory.sample(state);
-            metrics.agents.sample(state);
-        });
-        metrics.read_model_lag.set(projections.lag());
-        metrics.ledger_lag.set(projections.ledger_lag() as u64);
-    }
 }

@@ -30,8 +30,6 @@ use escapement_schedule::zone_data_version;
 use escapement_security::Vault;
 use escapement_service::context::ports::{Configuration, GatewayDependencies};
 use escapement_service::monitoring::notifications::Messenger;
-use escapement_service::runs::dates;
-use escapement_service::runs::test_results::TestResultService;
 use escapement_service::{Service, ServiceDependencies};
 use escapement_telemetry::{Spans, TracedLeader};
 use futures::future::LocalBoxFuture;
@@ -39,8 +37,6 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::alerter::evaluate_alerts_periodically;
-use super::bulk_operations::advance_while_leading;
 use super::callbacks::NodeCallbacks;
 use super::copies::LocalFiles;
 use super::disk_handover::DiskHandover;
@@ -49,7 +45,6 @@ use super::history::PeerHistory;
 use super::leader::LeaderFinder;
 use super::log::{GroupLog, follow_leadership, follow_once_current};
 use super::membership::NodeCluster;
-use super::notifier::Notifier;
 use super::outputs::NodeOutputs;
 use super::recovery::WorkerGate;
 use super::removal::Removal;
@@ -57,6 +52,7 @@ use super::removed_hosts::remove_hosts_of_former_members;
 use super::repairer::check_ends;
 use super::state_machine::StateMachine;
 use super::timekeeping::{Timekeeper, step_down_with_a_bad_clock};
+use super::upkeep::start_upkeep;
 use crate::divergence::DivergenceDetector;
 use crate::history_guard::HistoryGuard;
 use crate::peer_rpc::{LocalLeader, PeerRpcHandler};
@@ -352,19 +348,6 @@ impl Node {
             tracing::error!(%error, "cannot sync the read models during shutdown");
         }
     }
-}
-
-fn start_upkeep(thread: TaskThread, service: Service, leadership: watch::Receiver<Leadership>) {
-    let tasks = move || {
-        concurrency::spawn_local(TestResultService::record_history(service.clone()));
-        concurrency::spawn_local(dates::recall_while_leading(service.clone()));
-        concurrency::spawn_local(dates::pass_waits_while_leading(service.clone()));
-        Notifier::start(service.clone(), leadership.clone());
-        concurrency::spawn_local(evaluate_alerts_periodically(service.clone(), leadership.clone()));
-        advance_while_leading(service, leadership)
-    };
-    // Like the actors, they begin when the caller yields, so a node that it still refuses has done nothing.
-    concurrency::spawn_local(async move { thread.spawn(tasks) });
 }
 
 /// A node whose log is running but whose actors have not started.

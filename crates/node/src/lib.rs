@@ -31,6 +31,7 @@ pub mod repairs;
 pub mod simulated_past;
 mod state_machine;
 mod timekeeping;
+mod upkeep;
 
 pub use leader::LeaderFinder;
 pub use log::GroupLog;
