@@ -1,6 +1,6 @@
 //! The result of converting another scheduler's files: tasks, notifications, and notes with their locations.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
@@ -99,16 +99,36 @@ pub struct Conversion {
     pub notifications: Vec<Value>,
     /// The notes, in the order in which they were found.
     pub notes: Vec<Note>,
+    /// The names that [`Self::add`] has given.
+    pub(super) added_names: NumberedNames,
+}
+
+/// Hands out each name once. A repeated name gets the lowest free number after it, even if it ends in a number.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct NumberedNames {
+    /// For each name that is taken, the last number that was put after it, or 1.
+    last_numbers: BTreeMap<String, usize>,
+}
+
+impl NumberedNames {
+    pub(super) fn take(&mut self, wanted: &str) -> String {
+        let mut number = self.last_numbers.get(wanted).copied().unwrap_or(1);
+        let mut name = wanted.to_owned();
+        while self.last_numbers.contains_key(&name) {
+            number += 1;
+            name = format!("{wanted}-{number}");
+        }
+
+        self.last_numbers.insert(name.clone(), 1);
+        self.last_numbers.insert(wanted.to_owned(), number);
+        name
+    }
 }
 
 impl Conversion {
-    /// Adds a task, with a number after its name if that is taken.
+    /// Adds a task, with a number after its name if an earlier call has taken that name.
     pub fn add(&mut self, mut task: ConvertedTask) {
-        let taken: BTreeSet<&str> =
-            self.tasks.iter().filter_map(|one| one.definition["name"].as_str()).collect();
-        let name = task.definition["name"].as_str().unwrap_or_default().to_owned();
-        let numbered = (2..).map(|number| format!("{name}-{number}"));
-        let free = std::iter::once(name.clone()).chain(numbered).find(|name| !taken.contains(name.as_str()));
+        let free = self.added_names.take(task.definition["name"].as_str().unwrap_or_default());
         task.definition["name"] = json!(free);
         crate::tasks::escape_imported(&mut task.definition);
         self.tasks.push(task);
@@ -148,4 +168,16 @@ pub(super) fn odd_column(line: &str, is_anywhere: bool) -> Option<String> {
         return None;
     }
     Some(odd_character(line, is_anywhere.then_some(1))?.split_once(", ")?.1.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_name_gets_the_lowest_free_number() {
+        let mut names = NumberedNames::default();
+        let given = ["a", "a-3", "a", "a", "a-2", "a", "b"].map(|name| names.take(name));
+        assert_eq!(given, ["a", "a-3", "a-2", "a-4", "a-2-2", "a-5", "b"]);
+    }
 }

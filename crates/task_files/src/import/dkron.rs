@@ -58,7 +58,7 @@ impl Importer<'_> {
             match task(node.entry(), name, self.zone) {
                 Ok(definition) => {
                     node.report(file, name, conversion);
-                    let former_name = self.former_names.assign(name);
+                    let former_name = Some(self.former_names.assign(name));
                     conversion.add(ConvertedTask { at: node.location(file), definition, former_name });
                 }
                 Err(refusal) => {

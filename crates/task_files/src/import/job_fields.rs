@@ -1,11 +1,10 @@
 //! Conversions that the Kubernetes and Dkron importers share: quantities, durations, labels and retries.
 
-use std::collections::BTreeSet;
-
 use escapement_base::limits::{ATTEMPTS_MAX, LABEL_BYTES_MAX, LABELS_MAX};
 use escapement_base::timestamp::Span;
 use serde_json::{Map, Value, json};
 
+use super::conversion::NumberedNames;
 use super::source_tree::Entry;
 
 /// Splits `1.5Gi` into `1.5` and `Gi`.
@@ -91,12 +90,11 @@ pub(super) fn labels<'a>(sources: impl Iterator<Item = (&'a str, Entry<'a>)>) ->
 
 /// The names that release 0.1.0 gave to the jobs of one file: their own, numbered in order if repeated.
 #[derive(Default)]
-pub(super) struct FormerNames(BTreeSet<String>);
+pub(super) struct FormerNames(NumberedNames);
 
 impl FormerNames {
-    pub(super) fn assign(&mut self, name: &str) -> Option<String> {
-        let numbered = (2..=self.0.len() + 1).map(|number| format!("{name}-{number}"));
-        std::iter::once(name.to_owned()).chain(numbered).find(|name| self.0.insert(name.clone()))
+    pub(super) fn assign(&mut self, name: &str) -> String {
+        self.0.take(name)
     }
 }
 

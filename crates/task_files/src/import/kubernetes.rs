@@ -90,7 +90,7 @@ impl Importer<'_> {
         };
         let pod = object.get("spec").get("jobTemplate").get("spec").get("template").get("spec");
         let had_task = !pod.get("containers").nodes().is_empty();
-        let former_name = if had_task { self.former_names.assign(own_name) } else { None };
+        let former_name = had_task.then(|| self.former_names.assign(own_name));
         match task(object, &name, self.zone, self.action) {
             Ok(definition) => {
                 node.report(self.file, &name, conversion);
