@@ -5,6 +5,8 @@
 
 use std::ops::Deref;
 
+use escapement_responses::List;
+use escapement_responses::received::Task;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
@@ -42,6 +44,15 @@ impl ApiResponse {
     /// # Errors
     /// [`Failure::Stopped`] if it is not JSON, which means that the server is not a node.
     pub fn json(&self) -> Result<Value, Failure> {
+        self.parse()
+    }
+
+    /// Parses a list of tasks. A call of [`Self::parse`] in the CLI's crate would be compiled without optimization.
+    ///
+    /// # Errors
+    /// As for [`Self::parse`].
+    #[inline(never)]
+    pub fn task_list(&self) -> Result<List<Task>, Failure> {
         self.parse()
     }
 

@@ -13,7 +13,6 @@ use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::visible;
 use escapement_client::value_name;
 use escapement_client::zone::Zone;
-use escapement_responses::List;
 use escapement_responses::received::Task;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -174,7 +173,7 @@ impl ListOptions {
         crate::context::hosts::note_unknown(self.host.as_deref(), client).await;
         let listed = match screen.output {
             Output::Json => Vec::new(),
-            Output::Table => response.parse::<List<_>>()?.items,
+            Output::Table => response.task_list()?.items,
         };
         let mut tasks = Vec::from_iter(listed.into_iter().map(|task| with_hold_in_state(task, None)));
         for task in &mut tasks {
