@@ -56,6 +56,26 @@ fn task_commands_take_a_label() {
 }
 
 #[test]
+fn many_tasks_with_a_label_are_reported_in_their_order() {
+    let development = Development::start();
+    let api = development.api();
+    for number in 0..40 {
+        let task = noop(&format!("task-{number}"), &manual());
+        api.create_id(&with(task, json!({ "labels": { "team": "qa" } })));
+    }
+    let ids: Vec<String> = all_tasks(&api).iter().map(|task| text(task, "id")).collect();
+
+    for verb in ["pause", "resume", "delete"] {
+        let arguments = ["task", verb, "--label", "team=qa", "--output", "json"];
+        let printed = run_cli(&api, &arguments, None).expect(0).out;
+        let outcomes: Value = serde_json::from_str(&printed).expect("the output is JSON");
+        let items = outcomes["items"].as_array().expect("a list of tasks");
+        assert_eq!(items.iter().map(|task| text(task, "id")).collect::<Vec<_>>(), ids, "{verb}");
+    }
+    assert!(all_tasks(&api).is_empty());
+}
+
+#[test]
 fn an_input_names_a_predecessor() {
     let development = Development::start();
     let api = development.api();

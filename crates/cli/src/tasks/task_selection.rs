@@ -14,6 +14,7 @@ use escapement_responses::List;
 use escapement_responses::executions::Execution;
 use escapement_responses::received::Task;
 use escapement_responses::timers::Timer;
+use futures::future::join_all;
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -23,6 +24,9 @@ use super::task::changed;
 use crate::context::completion::task_names;
 use crate::context::task_ref::{ResolvedTask, TaskRef, id_of};
 use crate::tasks::start_notes::{note_obstacle, note_role};
+
+/// How many tasks are changed at once, so that the node syncs their changes together.
+const BATCH_TASKS_MAX: usize = 32;
 
 /// Selects one task, or all with a label.
 #[derive(Debug, Args)]
@@ -74,17 +78,33 @@ impl SelectionOutcomes {
 
 impl TaskOperation {
     async fn send(&self, task: ResolvedTask, client: &Client) -> Result<ApiResponse, Failure> {
+        if matches!(self, Self::Delete) {
+            warn_of_loan(task, client).await;
+            warn_of_timers(task, client).await;
+        }
+        let result = self.request(task, client).await;
+        self.follow_up(task, result, client).await
+    }
+
+    /// Sends the request alone, without a warning or a question.
+    async fn request(&self, task: ResolvedTask, client: &Client) -> Result<ApiResponse, Failure> {
         let request = match self {
             Self::Run => Request::post(task.path(&["run"])),
             Self::Pause { body, .. } => Request::post(task.path(&["pause"])).json(body)?,
             Self::Resume { latest } => Request::post(task.path(&["resume"])).query("latest", *latest),
-            Self::Delete => {
-                warn_of_loan(task, client).await;
-                warn_of_timers(task, client).await;
-                Request::delete(task.path(&[]))
-            }
+            Self::Delete => Request::delete(task.path(&[])),
         };
-        let response = match client.execute(&request.with_fresh_key()?).await {
+        client.execute(&request.with_fresh_key()?).await
+    }
+
+    /// Asks the user what the node needs to know, and prints the notes about its response.
+    async fn follow_up(
+        &self,
+        task: ResolvedTask,
+        result: Result<ApiResponse, Failure>,
+        client: &Client,
+    ) -> Result<ApiResponse, Failure> {
+        let response = match result {
             Err(Failure::Refused(mut problem)) if problem.errors.iter().any(|it| it.pointer == "?latest") => {
                 let Some(latest) = ask_for_definition(task, client).await? else {
                     problem.errors.clear();
@@ -134,6 +154,61 @@ impl TaskOperation {
                 Ok(())
             }
         }
+    }
+
+    /// Whether a task must be changed on its own, because its order matters or the user may get a warning or a question.
+    fn needs_own_turn(&self, task: &Task) -> bool {
+        let definition = &task.definition;
+        let triggers = || definition.trigger.schedules.iter().chain([&definition.trigger]);
+        // The steps of a workflow can call other tasks, or wait for them.
+        if definition.action["type"] == "workflow" || triggers().any(|part| !part.tasks.is_empty()) {
+            return true;
+        }
+
+        match self {
+            // Executions are queued in the order of their requests.
+            Self::Run => true,
+            // A paused task gets another request, which keeps the terms of its pause.
+            Self::Pause { .. } => definition.state == "paused",
+            Self::Resume { .. } => task.is_held(),
+            Self::Delete => {
+                let may_have_loan = task.loan.is_some() || definition.offline.is_some();
+                may_have_loan || task.pending_timers.is_some() || triggers().any(|part| part.kind == "timer")
+            }
+        }
+    }
+
+    /// Splits tasks into the batches whose requests are sent together, and keeps their order.
+    fn batches<'a, 'task>(&self, tasks: &'a [&'task Task]) -> Vec<&'a [&'task Task]> {
+        let stretches = tasks.chunk_by(|one, next| !self.needs_own_turn(one) && !self.needs_own_turn(next));
+        stretches.flat_map(|stretch| stretch.chunks(BATCH_TASKS_MAX)).collect()
+    }
+
+    /// Returns the result for each task of a batch, in its order.
+    async fn send_batch(
+        &self,
+        batch: &[&Task],
+        client: &Client,
+    ) -> Result<Vec<Result<ApiResponse, Failure>>, Failure> {
+        let mut ids = Vec::new();
+        for task in batch {
+            ids.push(ResolvedTask(id_of(task)?));
+        }
+
+        if let [task] = batch {
+            let hold_on_same_terms = Self::Pause { body: json!({ "hold": true }), holds: true };
+            let is_paused = matches!(self, Self::Pause { .. }) && task.definition.state == "paused";
+            let operation = if is_paused { &hold_on_same_terms } else { self };
+            return Ok(vec![operation.send(ids[0], client).await]);
+        }
+
+        let requests = Vec::from_iter(ids.iter().map(|id| self.request(*id, client)));
+        let responses = join_all(requests).await;
+        let mut results = Vec::new();
+        for (id, result) in ids.into_iter().zip(responses) {
+            results.push(self.follow_up(id, result, client).await);
+        }
+        Ok(results)
     }
 
     /// Whether one of the tasks with a label needs it. A task that is already paused keeps the terms of its pause,
@@ -246,30 +321,28 @@ async fn run_on_label(
     let mut pending: Vec<&Task> = tasks.iter().collect();
     let selected = pending.len();
     let mut outcomes = SelectionOutcomes::default();
-    let hold_on_same_terms = TaskOperation::Pause { body: json!({ "hold": true }), holds: true };
     let refused = loop {
         let mut refused = Vec::new();
-        for task in &pending {
-            let id = ResolvedTask(id_of(task)?);
-            let operation = match operation {
-                TaskOperation::Pause { .. } if task.definition.state == "paused" => &hold_on_same_terms,
-                operation => operation,
-            };
-            match operation.send(id, client).await {
-                Ok(response) if screen.output == Output::Table => {
-                    operation.print(
-                        id,
-                        &format!(" ({})", visible(&task.definition.name)),
-                        &response,
-                        screen,
-                    )?;
+        for batch in operation.batches(&pending) {
+            let results = operation.send_batch(batch, client).await?;
+            let mut first_failure = None;
+            for (task, result) in batch.iter().zip(results) {
+                match result {
+                    Ok(response) if screen.output == Output::Table => {
+                        let of = format!(" ({})", visible(&task.definition.name));
+                        operation.print(ResolvedTask(id_of(task)?), &of, &response, screen)?;
+                    }
+                    Ok(response) => {
+                        let deleted = |_| serde_json::value::to_raw_value(&json!({ "id": task.id }));
+                        outcomes.items.extend(RawValue::from_string(response.body).or_else(deleted));
+                    }
+                    Err(failure @ Failure::Refused(_)) => refused.push((*task, failure)),
+                    // The rest of the batch was sent too, so its changes are still reported.
+                    Err(failure) => first_failure = first_failure.or(Some(failure)),
                 }
-                Ok(response) => {
-                    let deleted = |_| serde_json::value::to_raw_value(&json!({ "id": task.id }));
-                    outcomes.items.extend(RawValue::from_string(response.body).or_else(deleted));
-                }
-                Err(failure @ Failure::Refused(_)) => refused.push((*task, failure)),
-                Err(failure) => return Err(failure),
+            }
+            if let Some(failure) = first_failure {
+                return Err(failure);
             }
         }
         // A task cannot be deleted before the tasks that run after it.
