@@ -187,6 +187,41 @@ impl<'a> TaskService<'a> {
         Ok(survey)
     }
 
+    /// The tasks that a survey would show as waiting, the most recently run first. It does not read the ledger.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    #[boxed('a)]
+    pub async fn waiting_tasks(self, caller: &Caller) -> Result<Vec<TaskId>, ServiceError> {
+        caller.may_on_some_tasks(Permission::Read)?;
+        self.await_readable(caller.consistency).await?;
+        let Some(tenant) = self.tenant_number(caller.tenant()) else { return Ok(Vec::new()) };
+
+        let mut candidates = BTreeSet::new();
+        if !self.find_open(tenant, SURVEYED_TASKS_MAX, &mut candidates) {
+            // The backlog of one task must not hide the others.
+            let any = TaskFilter::default();
+            let oldest = self.matching_tasks(caller, &any, None, None, SURVEYED_TASKS_MAX).await;
+            candidates.extend(oldest.iter().map(|(task, _)| task.id));
+        }
+
+        let mut waiting = Vec::new();
+        let candidates = Vec::from_iter(candidates);
+        for batch in candidates.chunks(ITEMS_PER_TURN) {
+            self.deps.replica.read(|state| {
+                for task in batch.iter().filter_map(|id| state.task(tenant, *id)) {
+                    if caller.reaches(task) && TaskCondition::of(task, state).is_waiting {
+                        let last_run = task.activity.last_execution.map(|last| last.finished_at);
+                        waiting.push((Reverse(last_run), task.id));
+                    }
+                }
+            });
+            tokio::task::yield_now().await;
+        }
+        waiting.sort_unstable();
+        Ok(waiting.into_iter().map(|(_, id)| id).collect())
+    }
+
     /// Judges the tasks whose verdict can change their condition. Returns whether the ledger could be read.
     async fn apply_verdicts(self, tenant: &str, health: &Health, tasks: &mut [SurveyedTask]) -> bool {
         for batch in tasks.chunks_mut(ITEMS_PER_TURN) {

@@ -9,8 +9,6 @@ use escapement_base::collecting::SharedSort as _;
 use escapement_base::limits::CAPACITY_MAX;
 use escapement_domain::placement::{BreakerState, ConcurrencyLimit};
 use escapement_security::Permission;
-use escapement_service::tasks::listing::TaskFilter;
-use escapement_service::tasks::survey::{SURVEYED_TASKS_MAX, TaskOrder};
 use escapement_service::workers::limits::breakers::BreakerView;
 use escapement_service::workers::limits::gates::{GateKind, GateView};
 use escapement_service::workers::limits::queues::QueueView;
@@ -170,10 +168,8 @@ pub(crate) async fn show(visitor: Visitor) -> Page {
 /// The distinct reasons for which the task list marks tasks as stuck.
 async fn unserved(visitor: &Visitor) -> Result<Vec<String>, PageError> {
     let tasks = visitor.call.service.task_service();
-    let survey =
-        tasks.survey(&visitor.caller, &TaskFilter::default(), TaskOrder::LastRun, SURVEYED_TASKS_MAX).await?;
-    let waiting = survey.tasks.iter().filter(|task| task.condition.is_waiting);
-    let ids: Vec<_> = waiting.take(WAITING_INSPECTED_MAX).map(|task| task.id).collect();
+    let mut ids = tasks.waiting_tasks(&visitor.caller).await?;
+    ids.truncate(WAITING_INSPECTED_MAX);
     let reasons: BTreeSet<String> = tasks.unserved(&visitor.caller, &ids).into_values().collect();
     Ok(reasons.iter().take(UNSERVED_SHOWN_MAX).map(|reason| excerpt(visitor.zone.localize(reason))).collect())
 }
