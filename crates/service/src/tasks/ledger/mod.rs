@@ -4,6 +4,7 @@ pub(crate) mod closures;
 mod health;
 mod resolving;
 
+use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -138,10 +139,13 @@ impl<'a> LedgerService<'a> {
         for (tenant, batch) in self.candidates(caller, query)? {
             self.deps.read_models.read_ledger(tenant, view.as_of, &mut |reader| {
                 for task in batch.iter().copied() {
-                    is_known |=
-                        query.task.as_deref().is_some_and(|name| reader.name(task).as_deref() == Some(name));
-                    let found = reader
-                        .days(task, query.days.clone(), &|name, labels| query.selects(task, name, labels));
+                    // Asking for the name separately would read every row twice.
+                    let has_name = Cell::new(false);
+                    let found = reader.days(task, query.days.clone(), &|name, labels| {
+                        has_name.set(!name.is_empty() && query.task.as_deref() == Some(name));
+                        query.selects(task, name, labels)
+                    });
+                    is_known |= has_name.get();
                     listed += found.as_ref().map_or(0, |found| found.entries.len());
                     view.tasks.extend(found);
                 }
