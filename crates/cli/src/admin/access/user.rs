@@ -2,12 +2,14 @@
 
 use clap::Subcommand;
 use escapement_base::collecting::SharedSort as _;
+use escapement_base::identifier::TaskId;
 use escapement_client::client::{Client, Request};
 use escapement_client::failure::Failure;
 use escapement_client::screen::{Screen, note, short_time};
 use escapement_client::table::{Table, visible};
 use escapement_client::zone::Zone;
 use escapement_responses::access::{ApiKey, DisabledUser, OwnedTask};
+use escapement_responses::received::Task;
 use escapement_service::admin::access::input::WantedOwner;
 use serde_json::json;
 
@@ -155,18 +157,39 @@ async fn note_keys(subject: &str, kept: &[String], before: &[ApiKey], client: &C
     }
 }
 
+/// The tasks of an owner that have one of these names or ids, in the order of their names.
+async fn chosen_tasks_of(owner: &str, chosen: &[String], client: &Client) -> Result<Vec<OwnedTask>, Failure> {
+    let mut tasks: Vec<OwnedTask> = Vec::new();
+    for name in chosen {
+        let list = |filter| Request::get(["api", "scheduled-tasks", ""]).query(filter, Some(name));
+        let mut found: Vec<Task> = client.fetch_all(&list("name")).await?;
+        if name.parse::<TaskId>().is_ok() {
+            found.extend(client.fetch_all::<Task>(&list("id")).await?);
+        }
+
+        found.retain(|task| task.owner == owner && (task.definition.name == *name || task.id == *name));
+        if found.is_empty() {
+            return Err(Failure::stopped(format!("{owner} owns no task `{}`", visible(name))));
+        }
+        tasks.extend(found.into_iter().map(|task| OwnedTask { id: task.id, name: task.definition.name }));
+    }
+
+    tasks.shared_sort_by(|one, other| (&one.name, &one.id).cmp(&(&other.name, &other.id)));
+    tasks.dedup_by(|one, other| one.id == other.id);
+    Ok(tasks)
+}
+
 pub(super) async fn transfer(
     from: &str,
     to: String,
     chosen: &[String],
     client: &Client,
 ) -> Result<(), Failure> {
-    let mut tasks = tasks_of(from, client).await?;
-    let is_named = |task: &OwnedTask, name: &String| task.name == *name || task.id == *name;
-    if let Some(name) = chosen.iter().find(|name| !tasks.iter().any(|task| is_named(task, name))) {
-        return Err(Failure::stopped(format!("{from} owns no task `{}`", visible(name))));
-    }
-    tasks.retain(|task| chosen.is_empty() || chosen.iter().any(|name| is_named(task, name)));
+    let tasks = if chosen.is_empty() {
+        tasks_of(from, client).await?
+    } else {
+        chosen_tasks_of(from, chosen, client).await?
+    };
     if tasks.is_empty() {
         return Err(Failure::stopped(format!("{from} owns no tasks")));
     }
