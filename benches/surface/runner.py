@@ -149,7 +149,13 @@ class Runner:
         samples = {}
         with ExitStack() as stack:
             variables = Variables(self.site, stack)
+            result = Result(0, b"")
             for step in scenario:
+                if "each" in step.options:
+                    for found in re.findall(step.options["each"][1:-1], result.output.decode()):
+                        variables["each"] = found
+                        self.run_step(step, variables)
+                    continue
                 result = self.run_step(step, variables)
                 if step.is_case:
                     samples[step.name] = Sample(result.seconds * 1000, len(result.output))

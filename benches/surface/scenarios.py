@@ -13,6 +13,7 @@ Options follow a step, each after ` | `:
     NAME=items.0.id          sets a variable to a part of the JSON output
     NAME=/REGEX/             sets it to the first group of a match in the headers or the output
     wait                     repeats the step until it succeeds and sets its variables
+    each /REGEX/             repeats a `~` step for every match in the previous output, with the first group as $each
     exit N                   the command may also exit with N, because that is one of its results
     until TEXT               the step has no end, and is timed until it prints this; a command runs on in the background
     form [PAGE]              also sends the fields that the form on this page has filled in
