@@ -19,6 +19,8 @@ BATCH = 100
 TASKS_PER_SETTING = 200
 # Each notification reads every event, so the cost of all writes would grow with the number of notifications.
 NOTIFICATIONS_MAX = 10
+# A tenant can have 100 hooks, and the cases add some.
+HOOKS_MAX = 50
 SUITE_NIGHTS = 10
 FAILING_SHARE = 0.05
 TEAMS = ["billing", "data", "ops", "qa", "search", "shop", "support", "web"]
@@ -108,12 +110,13 @@ def create_settings(node: Node, count: int, rng: random.Random) -> None:
             f"calendars/calendar-{n}": {"days": holidays},
             f"pools/pool-{n}": {"capacity": rng.randint(20, 50)},
             f"secrets/secret-{n}": {"value": rng.randbytes(16).hex()},
-            f"hooks/hook-{n}": {"verify": "none", "event": f"{rng.choice(NOUNS)}.changed"},
             f"limits/label/customer={n}": {"max_concurrent": 10},
             f"grants/grant-{n}": {"subject": f"user-{n}", "role": "editor", "labels": team},
             f"alerts/alert-{n}": {"figure": "failure_rate", "limit": 0.5, "tasks": tasks},
         }.items():
             node.call("PUT", f"/api/{path}", body)
+        if n < HOOKS_MAX:
+            node.call("PUT", f"/api/hooks/hook-{n}", {"verify": "none", "event": f"{rng.choice(NOUNS)}.changed"})
         if n < NOTIFICATIONS_MAX:
             notification = {"channel": {"type": "event", "event": "incident"}, "tasks": tasks}
             node.call("PUT", f"/api/notifications/notification-{n}", notification)
