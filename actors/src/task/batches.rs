@@ -54,30 +54,47 @@ pub(super) async fn execute(
     Err(SubmitError::Busy)
 }
 
-/// Dry run: returns the response that the changes would get now, using a copy of this node's state.
-///
-/// # Errors
-/// [`SubmitError::Unschedulable`], as from the leader.
-pub fn dry_run(
-    replica: &LocalReplica,
-    client: &Client,
-    changes: &TaskChangeRequests,
-) -> Result<CommandResponse, SubmitError> {
-    let (index, mut state) = replica.read(|state| (replica.applied() + 1, state.fork()));
-    let logged = state.log_time();
-    let stamp = Stamp { at: client.issued_at.max(logged.at), ahead_ms: 0, corrections: logged.corrections };
-    for _ in 0..ROUNDS_MAX {
-        let (settling, present) = inspect(&state, client, changes, stamp.at);
-        if settling.is_empty() {
-            let request = request(client, changes, &present, stamp.at)?;
-            let command = Command { stamp, origin: Origin::Client(client.clone()), request };
-            return Ok(state.apply(index, &command, &mut Vec::new()));
-        }
-        for request in settling {
-            state.apply(index, &Command { stamp, origin: Origin::Scheduler, request }, &mut Vec::new());
-        }
+/// A copy of this node's state, on which changes are tried one after the other.
+#[derive(Debug)]
+pub struct DryRun {
+    state: ClusterState,
+    index: u64,
+}
+
+impl DryRun {
+    /// Copies the state.
+    #[must_use]
+    pub fn of(replica: &LocalReplica) -> Self {
+        replica.read(|state| Self { state: state.fork(), index: replica.applied() })
     }
-    Err(SubmitError::Busy)
+
+    /// Returns the response that the changes would get after the earlier ones.
+    ///
+    /// # Errors
+    /// [`SubmitError::Unschedulable`], as from the leader.
+    pub fn change(
+        &mut self,
+        client: &Client,
+        changes: &TaskChangeRequests,
+    ) -> Result<CommandResponse, SubmitError> {
+        self.index += 1;
+        let Self { state, index } = self;
+        let logged = state.log_time();
+        let stamp =
+            Stamp { at: client.issued_at.max(logged.at), ahead_ms: 0, corrections: logged.corrections };
+        for _ in 0..ROUNDS_MAX {
+            let (settling, present) = inspect(state, client, changes, stamp.at);
+            if settling.is_empty() {
+                let request = request(client, changes, &present, stamp.at)?;
+                let command = Command { stamp, origin: Origin::Client(client.clone()), request };
+                return Ok(state.apply(*index, &command, &mut Vec::new()));
+            }
+            for request in settling {
+                state.apply(*index, &Command { stamp, origin: Origin::Scheduler, request }, &mut Vec::new());
+            }
+        }
+        Err(SubmitError::Busy)
+    }
 }
 
 /// Returns the requests that settle the tasks' overdue occurrences, and the current state of each task.

@@ -33,7 +33,7 @@ use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use self::actor::execute;
-pub use self::batches::dry_run;
+pub use self::batches::DryRun;
 use self::pairing::LeasePairing;
 pub(crate) use self::proposing::overdue;
 use self::proposing::{Proposer, execute_idempotently};

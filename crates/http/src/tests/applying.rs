@@ -59,7 +59,8 @@ async fn split_changes_are_checked_together_and_made_in_dependency_order() {
     assert!(names(&api).await.is_empty());
 
     let split = json!({ "tasks": tasks, "split": true });
-    assert_eq!(api.post(DRY, &split).await.problem(422, "invalid"), ["/split"]);
+    assert_eq!(api.post(DRY, &split).await.expect(200)["created"].as_array().map(Vec::len), Some(601));
+    assert!(names(&api).await.is_empty());
     let created = api.post(APPLY, &split).await.expect(200)["created"].take();
     assert_eq!(created.as_array().map(Vec::len), Some(601));
     assert_eq!(api.post(APPLY, &split).await.expect(200)["created"], json!([]));
@@ -69,14 +70,24 @@ async fn split_changes_are_checked_together_and_made_in_dependency_order() {
 }
 
 #[actix_web::test]
-async fn a_step_that_fails_leaves_the_earlier_steps_and_counts_their_changes() {
+async fn a_split_request_changes_nothing_if_a_later_step_would_be_refused() {
     let api = Api::start();
     let mut tasks = Vec::from_iter((0..512).map(|number| manual(&format!("t{number}"))));
     tasks.push(with(interval("late", "1h"), json!({ "calendars": ["none"] })));
-    let refused = api.post(APPLY, &json!({ "tasks": tasks, "split": true })).await;
-    assert_eq!(refused.problem(422, "invalid"), ["/tasks/512/calendars/0"]);
-    assert_eq!(refused.expect(422)["applied"], 512);
-    named(&api, "t511").await;
+    for path in [DRY, APPLY] {
+        let refused = api.post(path, &json!({ "tasks": tasks, "split": true })).await;
+        assert_eq!(refused.problem(422, "invalid"), ["/tasks/512/calendars/0"]);
+    }
+    assert!(names(&api).await.is_empty());
+
+    tasks[512] = manual("awaited");
+    let created =
+        api.post(APPLY, &json!({ "tasks": tasks, "split": true })).await.expect(200)["created"].take();
+    apply(&api, json!([after("successor", &["awaited"])])).await.expect(200);
+    api.post(APPLY, &json!({ "delete": created, "split": true })).await.expect(409);
+    for name in ["t0", "t511", "awaited"] {
+        named(&api, name).await;
+    }
 }
 
 #[actix_web::test]

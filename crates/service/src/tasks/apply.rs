@@ -28,10 +28,11 @@ use futures::future::join_all;
 use utoipa::ToSchema;
 
 use super::apply_order::predecessors_first;
-use super::batch::{TaskChangeError, change_result};
+use super::batch::{TaskChangeError, add_changes, change_result};
 use super::by_name::{CHECKED_TOGETHER_MAX, already_matches};
 use super::successors::{EarlierTasks, OtherTasks};
 use super::{Occasion, TaskService};
+use crate::Service;
 use crate::context::caller::Caller;
 use crate::context::error::ServiceError;
 
@@ -53,8 +54,8 @@ request_body! {
         /// them has a value for it. Default: `false`.
         force: bool = optional(Field::boolean) or false,
         /// Validate all changes together, and then make them in as many atomic steps as they need, predecessors first. If a
-        /// step fails, the earlier ones stay, and repeating the request makes the rest. The request ignores an idempotency
-        /// key, cannot be a dry run, and returns only the warnings about what the changes break. Default: `false`.
+        /// concurrent change makes a step fail, the earlier ones stay, and repeating the request makes the rest. The request
+        /// ignores an idempotency key, and returns only the warnings about what the changes break. Default: `false`.
         split: bool = optional(Field::boolean) or false,
     }
 }
@@ -93,9 +94,6 @@ impl<'a> TaskService<'a> {
     ) -> Result<AppliedTasks, TaskChangeError> {
         caller.may_on_some_tasks(Permission::CreateTasks)?;
         let request = read(node)?;
-        if request.split && is_dry {
-            return Err(ServiceError::invalid("/split", "a dry run cannot be split".to_owned()).into());
-        }
         // A dry run does not consume the idempotency key, and a key stands for only one command.
         let uses_key = !is_dry && !request.split;
         let caller =
@@ -105,7 +103,7 @@ impl<'a> TaskService<'a> {
         let mut refusal = TaskChangeError::from(ServiceError::Busy);
         for _ in 0..PLAN_ATTEMPTS_MAX {
             let outcome = if request.split {
-                self.apply_in_steps(caller, &request, &mut done).await
+                self.apply_in_steps(caller, &request, is_dry, &mut done).await
             } else {
                 self.apply_once(caller, &request, is_dry).await
             };
@@ -134,17 +132,28 @@ impl<'a> TaskService<'a> {
         self,
         caller: &Caller,
         request: &ApplyRequest<'_>,
+        is_dry: bool,
         done: &mut Changed,
     ) -> Result<AppliedTasks, TaskChangeError> {
         let (TaskChangeRequests { items, seen, .. }, warnings) = self.plan_changes(caller, request).await?;
+        let mut steps = Vec::new();
         let mut left = items.into_iter();
         while !left.as_slice().is_empty() {
             let count = parts::count_fitting(left.as_slice());
-            let step = TaskChangeRequests { items: left.by_ref().take(count).collect(), seen, since: Since };
-            let changed = self.change_tasks(caller, step).await?;
-            done.created.extend(changed.created);
-            done.updated.extend(changed.updated);
-            done.deleted.extend(changed.deleted);
+            steps.push(TaskChangeRequests { items: left.by_ref().take(count).collect(), seen, since: Since });
+        }
+
+        // Only the state machine knows all rules, and a step that it refuses would leave the earlier ones behind.
+        let tried = steps.clone();
+        let tester = caller.clone();
+        let trying = move |service: &Service| service.task_service().dry_run_changes(&tester, &tried);
+        let changed = self.offload(caller.tenant(), trying).await?;
+        if is_dry {
+            return Ok(AppliedTasks { changed, warnings });
+        }
+
+        for step in steps {
+            add_changes(done, self.change_tasks(caller, step).await?);
         }
         Ok(AppliedTasks { changed: std::mem::take(done), warnings })
     }
@@ -183,7 +192,7 @@ impl<'a> TaskService<'a> {
         let changed = if changes.items.is_empty() && caller.idempotency.is_none() {
             Changed::default()
         } else if is_dry {
-            self.dry_run_changes(caller, &changes)?
+            self.dry_run_changes(caller, &[changes])?
         } else {
             self.change_tasks(caller, changes).await?
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use escapement_actors::intent::{Intent, TaskChangeRequests};
-use escapement_actors::task::dry_run;
+use escapement_actors::task::DryRun;
 use escapement_base::collecting::CollectTree as _;
 use escapement_domain::messages::command::Changed;
 use escapement_domain::messages::response::{Accepted, Rejection};
@@ -44,18 +44,30 @@ impl TaskService<'_> {
         change_result(committed.map(|committed| committed.accepted), &named)
     }
 
-    /// A dry run of [`TaskService::change_tasks`].
+    /// A dry run of [`TaskService::change_tasks`] for each of these steps.
     pub(crate) fn dry_run_changes(
         self,
         caller: &Caller,
-        changes: &TaskChangeRequests,
+        steps: &[TaskChangeRequests],
     ) -> Result<Changed, TaskChangeError> {
-        self.may_store(caller, &Intent::ChangeTasks(changes.clone()))?;
-        let response = dry_run(&self.deps.replica, &self.client(caller, None), changes);
-        let outcome = response.map_err(ServiceError::from)?.outcome;
-        let outcome = outcome.map_err(|rejection| self.without_hidden_tasks(caller, rejection));
-        change_result(outcome, &named_by(changes))
+        let mut dry_run = DryRun::of(&self.deps.replica);
+        let mut all = Changed::default();
+        for changes in steps {
+            self.may_store(caller, &Intent::ChangeTasks(changes.clone()))?;
+            let response = dry_run.change(&self.client(caller, None), changes);
+            let outcome = response.map_err(ServiceError::from)?.outcome;
+            let outcome = outcome.map_err(|rejection| self.without_hidden_tasks(caller, rejection));
+            add_changes(&mut all, change_result(outcome, &named_by(changes))?);
+        }
+        Ok(all)
     }
+}
+
+pub(super) fn add_changes(all: &mut Changed, step: Changed) {
+    let Changed { created, updated, deleted, since: _ } = step;
+    all.created.extend(created);
+    all.updated.extend(updated);
+    all.deleted.extend(deleted);
 }
 
 fn named_by(changes: &TaskChangeRequests) -> BTreeMap<Arc<str>, TaskReferences> {

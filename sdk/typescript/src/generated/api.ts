@@ -10316,8 +10316,8 @@ export interface components {
             force?: boolean;
             /**
              * @description Validate all changes together, and then make them in as many atomic steps as they need, predecessors first. If a
-             *     step fails, the earlier ones stay, and repeating the request makes the rest. The request ignores an idempotency
-             *     key, cannot be a dry run, and returns only the warnings about what the changes break. Default: `false`.
+             *     concurrent change makes a step fail, the earlier ones stay, and repeating the request makes the rest. The request
+             *     ignores an idempotency key, and returns only the warnings about what the changes break. Default: `false`.
              */
             split?: boolean;
             /** @description Tasks to create or replace by name, in any order. They may depend on each other. */

@@ -239,6 +239,16 @@ async fn apply_all(
         settings.write(client).await?;
         outcome = submission.write().await?;
     }
+    if let Some(obstacle) = outcome.obstacle() {
+        let verb = if options.dry_run { "would be" } else { "are" };
+        note(&format!("the changes {verb} made in several steps: {obstacle}"));
+    }
+    // The list follows the writes, so that it names no change that has failed.
+    if let Outcome::Pending(obstacle) = outcome
+        && !options.dry_run
+    {
+        submission.write_separately(obstacle, &mut known).await?;
+    }
 
     print_changes(&plan, options.dry_run, screen)?;
     note_breaks(&submission.breaks, &changes);
@@ -247,14 +257,7 @@ async fn apply_all(
     if options.dry_run {
         note_unchecked(settings);
     }
-    if let Some(obstacle) = outcome.obstacle() {
-        let verb = if options.dry_run { "would be" } else { "are" };
-        note(&format!("the changes {verb} made in several steps: {obstacle}"));
-    }
     if !options.dry_run {
-        if let Outcome::Pending(obstacle) = outcome {
-            submission.write_separately(obstacle, &mut known).await?;
-        }
         settings.delete(client).await?;
     }
     Ok(differences)

@@ -82,6 +82,17 @@ enum Mode {
     DryRun,
     Atomic,
     Split,
+    SplitDryRun,
+}
+
+impl Mode {
+    fn is_dry(self) -> bool {
+        matches!(self, Self::DryRun | Self::SplitDryRun)
+    }
+
+    fn is_split(self) -> bool {
+        matches!(self, Self::Split | Self::SplitDryRun)
+    }
 }
 
 /// The changes to tasks of one `apply`.
@@ -104,7 +115,18 @@ impl Submission<'_> {
     /// Has the node validate all changes together, without the settings that are not written yet.
     pub(super) async fn check(&mut self, settings: &SettingsPlan) -> Result<Outcome, Failure> {
         let tasks = Vec::from_iter(self.sent.iter().map(|it| settings.without_pending(&it.task).to_string()));
-        self.send_all(&tasks, Mode::DryRun).await
+        let is_large = self.changes.len() + self.deleted.len() > CHANGES_PER_COMMAND_MAX;
+        if !is_large {
+            match self.send_all(&tasks, Mode::DryRun).await? {
+                Outcome::Pending(Obstacle::CommandSize) => {}
+                outcome => return Ok(outcome),
+            }
+        }
+
+        match self.send_all(&tasks, Mode::SplitDryRun).await? {
+            Outcome::Pending(Obstacle::OlderNode) => self.send_all(&tasks, Mode::DryRun).await,
+            outcome => Ok(outcome),
+        }
     }
 
     /// Makes all changes with one request, if that is possible.
@@ -145,7 +167,7 @@ impl Submission<'_> {
                 Ok(result) => {
                     self.breaks = result.warnings;
                     self.breaks.retain(|warning| warning.contains(BREAKING_CHANGE));
-                    return Ok(if mode == Mode::Split { Outcome::Split } else { Outcome::Atomic });
+                    return Ok(if mode.is_split() { Outcome::Split } else { Outcome::Atomic });
                 }
                 Err(Failure::Refused(problem)) if problem.status < 500 => obstacle(&problem)
                     .ok_or_else(|| self.refusal(&problem, mode, self.sent, self.deleted, 0))?,
@@ -167,7 +189,7 @@ impl Submission<'_> {
 
     async fn send(&self, body: String, mode: Mode) -> Result<TaskChangesResult, Failure> {
         let request = Request::post(["api", "scheduled-tasks", "apply"]);
-        let request = request.query("dry_run", (mode == Mode::DryRun).then_some(true));
+        let request = request.query("dry_run", mode.is_dry().then_some(true));
         self.client.fetch(&request.with_fresh_key()?.timeout(APPLY_TIMEOUT).body(body)).await
     }
 
@@ -189,7 +211,7 @@ impl Submission<'_> {
         let advice = problem.advice().filter(|_| !is_about_files).unwrap_or("fix the errors above");
 
         let outcome = match done + problem.applied as usize {
-            0 if self.follows_settings && mode != Mode::DryRun => {
+            0 if self.follows_settings && !mode.is_dry() => {
                 "the settings were written, but no task was changed".to_owned()
             }
             0 => "nothing was changed".to_owned(),
@@ -277,7 +299,7 @@ fn body(tasks: &[String], deleted: &[(String, String)], force: bool, mode: Mode)
     let ids = json!(Vec::from_iter(deleted.iter().map(|(id, _)| id)));
     // A node of 0.5.0 refuses these fields.
     let force = if force { r#","force":true"# } else { "" };
-    let split = if mode == Mode::Split { r#","split":true"# } else { "" };
+    let split = if mode.is_split() { r#","split":true"# } else { "" };
     format!(r#"{{"tasks":[{}],"delete":{ids}{force}{split}}}"#, tasks.join(","))
 }
 

@@ -92,7 +92,7 @@ impl<'a> ChangeService<'a> {
         is_dry: bool,
     ) -> Result<(), ServiceError> {
         let outcome = match is_dry {
-            true => self.task_service().dry_run_changes(caller, &changes).map(drop),
+            true => self.task_service().dry_run_changes(caller, &[changes]).map(drop),
             false => self.task_service().change_tasks(caller, changes).await.map(drop),
         };
         outcome.map_err(|refused| match refused.error {
