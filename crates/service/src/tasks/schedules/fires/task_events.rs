@@ -84,7 +84,7 @@ impl ScheduleService<'_> {
     ) -> Result<BTreeMap<u64, Record>, ServiceError> {
         let subject = Subject::Calendar(name.clone());
         let mut changes = BTreeMap::new();
-        // The first mark has every new version, whoever wrote it. The second adds the deletions.
+        // `Mark::Hold` indexes every new version, regardless of its author. `Mark::ChangeOf` adds the deletions.
         for mark in [Mark::Hold(subject.clone()), Mark::ChangeOf(subject)] {
             self.each_marked(tenant, &mark, 0..u64::MAX, false, &mut |record| {
                 if matches!(record.event, Event::CalendarPut { .. } | Event::CalendarDeleted { .. }) {
