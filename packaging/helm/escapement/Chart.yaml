@@ -1,5 +1,5 @@
 apiVersion: v2
 name: escapement
 description: The nodes of an Escapement cluster, and an agent that runs containers as Kubernetes Jobs
-version: 0.5.0
+version: 0.6.0
 kubeVersion: ">=1.29.0-0"
