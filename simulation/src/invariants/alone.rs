@@ -1,13 +1,13 @@
 //! A task that forbids overlap has at most one execution running, because its author relies on that.
 //!
 //! The records show which execution started too early, and the witness shows whether two overlapped.
-//! Exceptions: timers and backfills never wait, executions created while overlap was allowed
+//! Exceptions: timers and concurrent backfills never wait, executions created while overlap was allowed
 //! continue, and held executions are released once it is allowed. The recorded cause of each release is
 //! checked too. A host reports lent occurrences in its own time, so *lent-alone* checks those by the witness alone.
 //!
 //! From format 24, calls and catch-ups take turns too. Turns go by priority and arrival, and only a call, an execution with an
 //! override, or one that has begun may overtake. From format 25, manual retries take turns, and so do the runs with a watermark,
-//! whatever their task has become.
+//! whatever their task has become. From format 26, so do the runs of a backfill with a concurrency of 1, and the retries of any backfill.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

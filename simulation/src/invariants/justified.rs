@@ -286,7 +286,7 @@ fn counted_rivals<'t>(
     let is_parked = task.is_held || is_frozen && !is_override;
     let is_exempt = |rival: &OpenExecution| {
         matches!(rival.occurrence, Occurrence::Backfill { .. })
-            || is_step && models.origins.is_backfill_step(rival.occurrence)
+            || (is_step || models.has_backfill_turns()) && models.origins.is_backfill_step(rival.occurrence)
             || is_override && is_frozen && rival.obeys_calendars()
             || is_parked && rival.has_begun()
     };
@@ -312,11 +312,16 @@ fn check_hold(
         });
     }
     let is_backfilled_load = options.is_exclusive && matches!(occurrence, Occurrence::Backfill { .. });
-    if options.is_catch_up || is_backfilled_load || matches!(occurrence, Occurrence::Called { .. }) {
+    let is_serial = models.has_backfill_turns() && task.is_of_serial_backfill(occurrence);
+    if options.is_catch_up
+        || is_backfilled_load
+        || is_serial
+        || matches!(occurrence, Occurrence::Called { .. })
+    {
         // Below format 24 a call need not wait, because a rival may need its caller's pool.
         let must_wait = task.rules.overlap != Overlap::Allow && task.competing().next().is_some();
         return ensure(held == must_wait || !held && !models.has_start_rules(), || {
-            format!("has held = {held} for a call or a catch-up")
+            format!("has held = {held} for a call, a catch-up or a backfill")
         });
     }
     if matches!(occurrence, Occurrence::Backfill { .. } | Occurrence::Timer { .. }) {

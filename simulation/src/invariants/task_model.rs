@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use escapement_base::identifier::{ExecutionId, TaskId, TenantId};
+use escapement_base::identifier::{CommandId, ExecutionId, TaskId, TenantId};
 use escapement_base::timestamp::Timestamp;
 use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::inputs::StartOptions;
@@ -32,7 +32,7 @@ pub(super) struct OpenExecution {
     pub(super) held: bool,
     /// Whether it must start only when no other execution of its task is in progress.
     pub(super) alone: bool,
-    /// Whether it belongs to a backfill, which has its own concurrency limit. A catch-up does not.
+    /// Whether it belongs to a backfill that may overlap with the other executions of its task.
     pub(super) backfill: bool,
     /// The cause of its cancellation request, if any.
     pub(super) stopping: Option<CancelCause>,
@@ -46,8 +46,10 @@ pub(super) struct OpenExecution {
 }
 
 impl OpenExecution {
-    fn new(turn: usize, occurrence: Occurrence, options: &StartOptions) -> Self {
+    /// `is_serial` says that it must take turns even in a backfill, whatever its options say.
+    fn new(turn: usize, occurrence: Occurrence, options: &StartOptions, is_serial: bool) -> Self {
         let backfill = matches!(occurrence, Occurrence::Backfill { .. })
+            && !is_serial
             && !options.is_catch_up
             && !options.is_exclusive;
         Self {
@@ -137,12 +139,19 @@ pub(super) struct TaskModel {
     /// Moved occurrences that have already run.
     ran: BTreeSet<Timestamp>,
     pub(super) open: BTreeMap<ExecutionId, OpenExecution>,
+    /// Its backfills with a concurrency of 1.
+    serial_backfills: BTreeSet<CommandId>,
 }
 
 impl TaskModel {
     /// The open executions that count for the overlap policy.
     pub(super) fn competing(&self) -> impl Iterator<Item = &OpenExecution> {
         self.open.values().filter(|open| !open.backfill && open.options.delay.is_none())
+    }
+
+    /// Whether an occurrence belongs to a backfill with a concurrency of 1.
+    pub(super) fn is_of_serial_backfill(&self, occurrence: Occurrence) -> bool {
+        matches!(occurrence, Occurrence::Backfill { backfill, .. } if self.serial_backfills.contains(&backfill))
     }
 
     /// The open executions that have the key of these options.
@@ -185,6 +194,10 @@ impl TaskModels {
 
     pub(super) fn has_retry_rules(&self) -> bool {
         Capability::RetryRules.is_in(self.format)
+    }
+
+    pub(super) fn has_backfill_turns(&self) -> bool {
+        Capability::BackfillTurns.is_in(self.format)
     }
 
     /// Whether one of a task's enforced calendars is not recorded as open.
@@ -247,6 +260,7 @@ impl TaskModels {
                     manual_changes,
                     ran,
                     open,
+                    serial_backfills: BTreeSet::new(),
                 };
                 self.tasks.insert(key, created);
             }
@@ -270,6 +284,7 @@ impl TaskModels {
 impl TaskModel {
     fn change(&mut self, event: &Event, turn: usize, format: u8) {
         let has_start_rules = Capability::StartRules.is_in(format);
+        let has_backfill_turns = Capability::BackfillTurns.is_in(format);
         let is_exclusive = self.rules.overlap != Overlap::Allow && !has_independent_hosts(&self.definition);
         if let Some(open) = event.execution().and_then(|id| self.open.get_mut(&id)) {
             open.change(event, turn, is_exclusive);
@@ -300,8 +315,13 @@ impl TaskModel {
                 self.manual_changes.insert(*at, *change);
                 self.ran.remove(at);
             }
+            Event::BackfillStarted { backfill, concurrency: 1, .. } => {
+                self.serial_backfills.insert(*backfill);
+            }
             Event::TaskScheduled { execution, occurrence, held, binding, .. } => {
-                let open = OpenExecution::new(turn, *occurrence, StartOptions::of(binding.as_deref()));
+                let is_serial = has_backfill_turns && self.is_of_serial_backfill(*occurrence);
+                let open =
+                    OpenExecution::new(turn, *occurrence, StartOptions::of(binding.as_deref()), is_serial);
                 // The cluster learns of a lent start when it can no longer prevent it.
                 let alone = is_exclusive
                     && !open.backfill
@@ -321,7 +341,8 @@ impl TaskModel {
                 }
             }
             Event::TaskReopened { execution, occurrence, binding, .. } => {
-                let open = OpenExecution::new(turn, *occurrence, StartOptions::of(binding.as_deref()));
+                let options = StartOptions::of(binding.as_deref());
+                let open = OpenExecution::new(turn, *occurrence, options, has_backfill_turns);
                 let alone = is_exclusive
                     && (has_start_rules && open.is_call()
                         || Capability::RetryRules.is_in(format) && open.takes_turns());

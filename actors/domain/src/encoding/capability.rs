@@ -154,6 +154,8 @@ capabilities! {
     RecordedEvents = 26,
     /// A run records its date and whether it is extra, and an occurrence is repeated only on request.
     RunRoles = 26,
+    /// The runs of a backfill take turns with the other executions of their task.
+    BackfillTurns = 26,
     /// An operator can skip a step, and a run fails if it keeps a skip whose cause is gone.
     StepSkips = 26,
     /// A bulk operation can tell running workflows from those whose open steps all wait.

@@ -313,7 +313,7 @@ impl Execution {
         self.options().awaits_watermarks || self.options().moves_watermarks
     }
 
-    /// Whether the overlap policy counts it. A backfill has its own concurrency.
+    /// Whether the overlap policy counts it. The run of a backfill counts if it was marked when it opened.
     #[must_use]
     pub fn takes_turns(&self) -> bool {
         match self.occurrence {

@@ -112,7 +112,7 @@ impl StartSource {
             Self::Timer    => &[Defer,   Defer,   Defer,  Defer,   Defer,    Defer,    Defer,  Open],
             Self::Call     => &[Open,    Wait,    Refuse, Wait,    Throttle, Throttle, Open,   Wait],
             Self::Chain    => &[Skip,    Wait,    Skip,   Wait,    Skip,     Open,     Skip,   Policy],
-            Self::Backfill => &[Open,    Wait,    Cancel, Wait,    Defer,    Open,     Open,   Open],
+            Self::Backfill => &[Open,    Wait,    Cancel, Wait,    Defer,    Open,     Open,   Wait],
             Self::CatchUp  => &[Open,    Wait,    Cancel, Wait,    Defer,    Open,     Open,   Wait],
         };
         row[rule as usize]

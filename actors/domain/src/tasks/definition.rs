@@ -278,7 +278,7 @@ impl Definition {
             && !self.action.steps().is_empty()
     }
 
-    /// Whether its `overlap` also applies to backfills and manual retries.
+    /// Whether its backfills and manual retries take turns in every format, and with any concurrency.
     pub(crate) fn is_exclusive(&self) -> bool {
         self.reads_previous || self.is_rollout()
     }

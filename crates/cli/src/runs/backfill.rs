@@ -35,7 +35,7 @@ const BACKFILL_EXAMPLES: &str = "Examples:
   escapement task backfill ID --from 2026-03-01 --to 2026-03-07 --again
   escapement task backfill ID --from 2026-03-01T00:00:00Z --to 2026-03-02T00:00:00Z --concurrency 4 --follow
 
-The missing and failed occurrences of the range run once, oldest first. Those that are done, resolved or under way are left out and listed. Occurrences excluded by a calendar are omitted. Only --concurrency limits them; the overlap policy does not apply. An occurrence ends when the tasks that run after it have ended. At most 10000 occurrences are allowed.";
+The missing and failed occurrences of the range run once, oldest first. Those that are done, resolved or under way are left out and listed. Occurrences excluded by a calendar are omitted. They take turns with the task's other executions, unless the task allows overlap or --concurrency is above 1. An occurrence ends when the tasks that run after it have ended. At most 10000 occurrences are allowed.";
 
 const BACKFILLS_EXAMPLES: &str = "\
 Examples:
@@ -79,7 +79,7 @@ pub(crate) struct BackfillOptions {
     /// The last business date, or a time in the past; inclusive
     #[arg(long, value_name = "DATE|TIME", value_parser = parse_range_end, allow_hyphen_values = true)]
     to: RangeEnd,
-    /// Number of concurrent runs, up to 100
+    /// Number of concurrent runs, up to 100. Above 1, they also run beside the task's other executions
     #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=100))]
     concurrency: u32,
     /// A value for a parameter, in place of the schedule's or the default

@@ -1,4 +1,4 @@
-//! A backfill runs each of its instants once, in order, at its own concurrency.
+//! A backfill runs each of its instants once, in order, and in turn with its task unless it has a higher concurrency.
 
 use super::*;
 use crate::executions::state::Occurrence;
@@ -42,14 +42,71 @@ fn every_execution_of_a_backfill_has_its_correlation_id() {
     assert_eq!(&*world.only_open().correlation_id, "request");
 }
 
+/// The scheduled times of the executions that run.
+fn running(world: &World) -> Vec<i64> {
+    let running = world.open().into_iter().filter(|open| open.grant().is_some());
+    let mut times = Vec::from_iter(running.map(|open| open.scheduled_at.0));
+    times.sort_unstable();
+    times
+}
+
+/// Completes the executions, which must run one at a time and in this order.
+fn finish_in_order(world: &mut World, expected: &[i64]) {
+    for at in expected {
+        world.replica = restored(&world.replica);
+        assert_eq!(running(world), [*at]);
+        let open = world.open().into_iter().find(|open| open.grant().is_some()).expect("one runs");
+        assert_eq!(open.cancelling, None);
+        world.report(open.id, AttemptOutcome::Succeeded(None)).expect("accepted");
+    }
+    assert!(world.open().is_empty());
+}
+
 #[test]
-fn the_overlap_policy_ignores_backfills() {
-    let mut world = World::new();
-    let task = world.create(1, &Definition { overlap: Overlap::Skip, ..definition() }, Some(1_000_100));
-    backfill(&mut world, task, 3, 1).expect("begins");
-    world.now = 1_000_100;
-    assert_eq!(world.fire(task, 1_000_100, Some(1_000_200)), (1, 0, 0), "a backfill is no overlap");
-    assert_eq!(scheduled(&world), [1_000]);
+fn a_backfill_and_the_schedule_take_turns_and_neither_loses_a_run() {
+    for overlap in [Overlap::Skip, Overlap::QueueOne, Overlap::QueueAll, Overlap::CancelRunning] {
+        let mut world = World::with_worker(8);
+        let task = world.create(1, &Definition { overlap, ..definition() }, Some(1_000_100));
+        backfill(&mut world, task, 3, 1).expect("begins");
+        world.now = 1_000_100;
+        world.fire(task, 1_000_100, Some(1_000_200));
+        finish_in_order(&mut world, &[1_000, 1_000_100, 2_000, 3_000]);
+
+        world.now = 1_000_200;
+        world.fire(task, 1_000_200, Some(1_000_300));
+        backfill(&mut world, task, 2, 1).expect("begins");
+        finish_in_order(&mut world, &[1_000_200, 1_000, 2_000]);
+    }
+}
+
+#[test]
+fn a_backfill_overlaps_if_the_task_or_its_concurrency_says_so_and_in_format_25() {
+    for (format, overlap, concurrency) in
+        [(26, Overlap::Allow, 1), (26, Overlap::Skip, 2), (25, Overlap::Skip, 1)]
+    {
+        let mut world = in_format(format, || World::with_worker(8));
+        let task = world.create(1, &Definition { overlap, ..definition() }, Some(1_000_100));
+        backfill(&mut world, task, 1, concurrency).expect("begins");
+        world.now = 1_000_100;
+        world.fire(task, 1_000_100, Some(1_000_200));
+        assert_eq!(running(&world), [1_000, 1_000_100], "{format} {overlap:?}");
+    }
+}
+
+#[test]
+fn the_retry_of_a_backfill_takes_turns_whatever_its_concurrency_was() {
+    for concurrency in [1, 2] {
+        let mut world = World::with_worker(8);
+        let task = world.create(1, &Definition { overlap: Overlap::Skip, ..definition() }, Some(1_000_100));
+        backfill(&mut world, task, 1, concurrency).expect("begins");
+        let first = world.only_open();
+        world.report(first.id, failed()).expect("accepted");
+        world.now = 1_000_100;
+        world.fire(task, 1_000_100, Some(1_000_200));
+
+        world.client(Request::RetryExecution(super::starts::reopening(&first))).expect("retried");
+        finish_in_order(&mut world, &[1_000_100, 1_000]);
+    }
 }
 
 #[test]

@@ -88,6 +88,18 @@ fn a_regular_run_waits_for_a_step_of_a_backfill() {
 }
 
 #[test]
+fn a_manual_start_waits_for_a_step_of_a_backfill() {
+    for overlap in [Overlap::Skip, Overlap::CancelRunning] {
+        let mut world = pipeline(26, |load| Definition { overlap, ..load });
+        backfill(&mut world, 1);
+        world.succeed(world.only_open().id, 1);
+        world.client(Request::RunTask { task: LOAD }).expect("started");
+        assert_eq!(running(&world, LOAD)[0].cancelling, None);
+        assert_eq!(drain(&mut world), [1_000, 2_000, 3_000, 4_000, 5_000, world.now]);
+    }
+}
+
+#[test]
 fn a_step_that_replaces_a_regular_one_lets_the_backfill_go_on() {
     let retry = Retry { max_attempts: 2, initial_delay: Span::minutes(1), ..Retry::NONE };
     let mut world = pipeline(19, |load| Definition { overlap: Overlap::CancelRunning, retry, ..load });

@@ -14,6 +14,7 @@ use super::run::HostItem;
 use crate::encoding::capability::Capability;
 use crate::executions::state::{Execution, Occurrence, Stage};
 use crate::messages::event::{Event, ReleaseCause};
+use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
 use crate::state::budget::VISIT_COST;
 use crate::tasks::definition::Overlap;
@@ -24,6 +25,17 @@ use crate::workflows::{Plan, PlannedStep};
 fn independent_step(plan: &Plan) -> Option<&PlannedStep> {
     let [step] = &plan.steps[..] else { return None };
     step.each_host.as_ref().filter(|hosts| hosts.batch.is_empty() && !step.is_by_host()).map(|_| step)
+}
+
+impl ClusterState {
+    /// Whether a run neither waits for others on its hosts, nor gives way when it has stalled.
+    pub(super) fn ignores_turns(&self, run: &Execution) -> bool {
+        match run.occurrence {
+            Occurrence::Timer { .. } => true,
+            Occurrence::Backfill { .. } => !(self.supports(Capability::BackfillTurns) && run.takes_turns()),
+            _ => false,
+        }
+    }
 }
 
 impl ApplyContext<'_> {
@@ -73,7 +85,7 @@ impl ApplyContext<'_> {
         run.rules.is_workflow() && independent_step(&Plan::of_sealed(&run.definition)).is_some()
     }
 
-    /// The open runs that the policy counts. A backfill has its own concurrency.
+    /// The open runs that the policy counts.
     fn runs_of(&self, task: &Task) -> impl Iterator<Item = &Execution> {
         let runs = task.activity.open.iter().filter_map(|id| self.replica.executions.get(id));
         runs.map(|run| &**run).filter(|run| run.takes_turns())
@@ -105,10 +117,8 @@ impl ApplyContext<'_> {
         let applies = self.replica.supports(Capability::AgentInstances)
             && whole.rules.overlap != Overlap::Allow
             && (whole.attempts == 1 || self.replica.supports(Capability::RetryRules))
-            && !matches!(
-                whole.occurrence,
-                Occurrence::Backfill { .. } | Occurrence::Timer { .. } | Occurrence::Called { .. }
-            )
+            && !self.replica.ignores_turns(whole)
+            && !matches!(whole.occurrence, Occurrence::Called { .. })
             && independent_step(plan).is_some();
         if applies { self.open_on_host(whole, host) } else { Vec::new() }
     }

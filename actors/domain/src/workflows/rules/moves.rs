@@ -168,8 +168,10 @@ impl Decider<'_, '_> {
             self.host(step, item).map(|host| self.context.rivals_on_host(self.whole, &self.run.plan, &host));
         let rivals = rivals.unwrap_or_default();
         let skipped = |reason| vec![self.skipped(step, Some(item), reason)];
-        // A retry waits for its turn, whatever the policy is.
-        match if self.whole.attempts > 1 { Overlap::QueueAll } else { self.whole.rules.overlap } {
+        // A retry or a backfill waits for its turn, whatever the policy is.
+        let always_waits =
+            self.whole.attempts > 1 || matches!(self.whole.occurrence, Occurrence::Backfill { .. });
+        match if always_waits { Overlap::QueueAll } else { self.whole.rules.overlap } {
             Overlap::Skip if !rivals.is_empty() => skipped(SkipReason::Overlap),
             Overlap::QueueOne if rivals.iter().any(|rival| rival.stage == Stage::Held) => {
                 skipped(SkipReason::OverlapQueueFull)

@@ -13,7 +13,7 @@ use escapement_base::limits::AGENT_CHANGES_PER_COMMAND_MAX;
 use escapement_base::timestamp::Timestamp;
 
 use crate::encoding::capability::Capability;
-use crate::executions::state::{Execution, Occurrence, Stage};
+use crate::executions::state::{Execution, Stage};
 use crate::hosts::agent_id;
 use crate::messages::event::{Event, GiveUpCause, RequeueCause};
 use crate::state::ClusterState;
@@ -38,7 +38,7 @@ impl ClusterState {
         let mut runs = task.activity.open.iter().filter_map(|id| self.executions.get(id));
         self.supports(Capability::AgentInstances)
             && task.rules.overlap != Overlap::Allow
-            && !matches!(whole.occurrence, Occurrence::Backfill { .. } | Occurrence::Timer { .. })
+            && !self.ignores_turns(whole)
             && self.is_stalled(run, now)
             && runs.any(|other| {
                 other.stage == Stage::Held && !other.is_delayed() && !self.queue.is_parked(other)

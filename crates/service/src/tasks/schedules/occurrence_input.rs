@@ -111,7 +111,7 @@ request_body! {
         again: bool = optional(Field::boolean) or false,
         /// Whether its runs count as regular, although `parameters` overrides a value. Default: false.
         regular: bool = optional(Field::boolean) or false,
-        /// Maximum concurrent executions. Default: `1`.
+        /// Maximum concurrent executions. Above 1, they also run beside the task's other executions. Default: `1`.
         #[schema(minimum = 1, maximum = 100)]
         concurrency: u32 = optional(read::integer(1..=BACKFILL_CONCURRENCY_MAX)) or 1,
     }

@@ -190,8 +190,12 @@ impl ApplyContext<'_> {
         if source == StartSource::CatchUp {
             start.binding_mut().options.change(|options| options.is_catch_up = true);
         }
-        if task.definition.may_use(Capability::Scripts)
-            && task.definition.open_definition().is_ok_and(|it| it.is_exclusive())
+        // A higher concurrency asks for overlap. A watermark or a rollout cannot have that.
+        let is_serial =
+            self.replica.supports(Capability::BackfillTurns) && running.is_some_and(|it| it.concurrency == 1);
+        if is_serial
+            || task.definition.may_use(Capability::Scripts)
+                && task.definition.open_definition().is_ok_and(|it| it.is_exclusive())
         {
             start.binding_mut().options.change(|options| options.is_exclusive = true);
         }
@@ -288,7 +292,10 @@ impl ApplyContext<'_> {
         }
 
         let is_backlog = is_requested && task.takes_jobs() && task.activity.open.len() >= LISTED_JOBS_MAX;
-        if is_backlog || binding.is_some() {
+        // The concurrency of a backfill does not apply to its retries.
+        let is_exclusive = self.replica.supports(Capability::BackfillTurns)
+            && matches!(reopening.occurrence, Occurrence::Backfill { .. });
+        if is_backlog || is_exclusive || binding.is_some() {
             let binding = Arc::make_mut(binding.get_or_insert_default());
             if is_requested {
                 binding.is_backlog = is_backlog;
@@ -296,6 +303,7 @@ impl ApplyContext<'_> {
             binding.options.change(|options| {
                 options.delay = None;
                 options.override_reason = None;
+                options.is_exclusive |= is_exclusive;
             });
         }
         binding

@@ -80,7 +80,8 @@ impl ApplyContext<'_> {
 
         let chains = &self.replica.chains;
         match start.source.effect(Rule::Overlap) {
-            Effect::Open => return Ok(options.is_exclusive),
+            Effect::Open => return Ok(false),
+            _ if start.source == StartSource::Backfill => return Ok(options.is_exclusive),
             Effect::Policy
                 if !chains.is_backfill_step(start.occurrence) && !chains.is_dated(start.occurrence) => {}
             _ => return Ok(!Bug::OverlappingCall.is_planted()),
@@ -94,9 +95,11 @@ impl ApplyContext<'_> {
         // The start waits for these, but they neither make it a skip nor are replaced by it.
         let overrides = self.override_reason.is_some();
         let will_park = self.replica.hold_on_task(task, overrides).is_some();
+        let spares_steps =
+            start.source == StartSource::Chain || self.replica.supports(Capability::BackfillTurns);
         let is_exempt = |other: &&Execution| {
             matches!(other.occurrence, Occurrence::Backfill { .. })
-                || start.source == StartSource::Chain && chains.is_backfill_step(other.occurrence)
+                || spares_steps && chains.is_backfill_step(other.occurrence)
                 || overrides && self.replica.is_frozen(task, other)
                 || will_park && other.has_begun()
         };

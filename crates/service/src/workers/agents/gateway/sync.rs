@@ -15,7 +15,6 @@ use escapement_base::timestamp::{Span, Timestamp};
 use escapement_boxed::boxed;
 use escapement_domain::executions::failure::Failure;
 use escapement_domain::executions::progress;
-use escapement_domain::executions::state::Occurrence;
 use escapement_domain::hosts::protocol::{
     Admission, Assignment, AttemptId, AttemptReport, LoanAssignment, MESSAGE_BYTES_MAX, Position,
     SyncRequest, SyncResponse, WAIT_MAX,
@@ -410,10 +409,8 @@ fn response(node: NodeId, News { attempts, loans, admission, .. }: News) -> Sync
 /// The attempts that an agent holds, without positions and orders.
 fn assignments(state: &ClusterState, agent: &AgentId, given_up: &[AttemptId]) -> Vec<Assignment> {
     let all = state.attempts_of(agent).filter_map(|open| {
-        // A backfill has its own concurrency.
-        let is_exclusive = open.rules.offline.is_some()
-            && open.rules.overlap == Overlap::Skip
-            && !matches!(open.occurrence, Occurrence::Backfill { .. });
+        let is_exclusive =
+            open.rules.offline.is_some() && open.rules.overlap == Overlap::Skip && open.takes_turns();
         Some(Assignment {
             id: (open.id, open.grant()?.token),
             lost_after: open.rules.contact_timeout(),
