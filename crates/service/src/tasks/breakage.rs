@@ -15,6 +15,7 @@ use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::parameters::Parameter;
+use escapement_domain::tasks::sealed::Sealed;
 use escapement_domain::tasks::state::Task;
 use escapement_domain::timers::Timer;
 use escapement_executor::ParameterSchema;
@@ -48,13 +49,30 @@ struct Finding {
 struct Dependents {
     task: Task,
     /// One more than are checked.
-    callers: Vec<Task>,
+    callers: Vec<CallingTask>,
     timers: Vec<Timer>,
     timer_count: usize,
     open: Vec<Arc<Execution>>,
     open_count: usize,
     /// How many jobs would keep their definition although no attempt of theirs is running.
     waiting_count: usize,
+}
+
+/// A task with a step that calls the changed one.
+struct CallingTask {
+    task: Task,
+    /// The definitions of its first unfinished runs, by version.
+    of_runs: BTreeMap<u32, Sealed>,
+}
+
+impl CallingTask {
+    fn of(state: &ClusterState, task: &Task) -> Self {
+        let mut of_runs = BTreeMap::new();
+        for run in state.open_executions_of(task).take(CHECKED_MAX).filter_map(|id| state.execution(*id)) {
+            of_runs.entry(run.task_version).or_insert_with(|| run.definition.clone());
+        }
+        Self { task: task.clone(), of_runs }
+    }
 }
 
 impl Dependents {
@@ -65,7 +83,11 @@ impl Dependents {
         let all = state.open_executions_of(task).filter_map(|id| state.execution(*id));
         Some(Self {
             task: task.clone(),
-            callers: state.calling_tasks(task.tenant, id).take(CHECKED_MAX + 1).cloned().collect(),
+            callers: state
+                .calling_tasks(task.tenant, id)
+                .take(CHECKED_MAX + 1)
+                .map(|it| CallingTask::of(state, it))
+                .collect(),
             timers: timers.iter().flat_map(|all| all.after(None)).take(CHECKED_MAX).cloned().collect(),
             timer_count: timers.map_or(0, |all| all.count()),
             open: open.filter_map(|id| state.executions().get(id)).cloned().collect(),
@@ -149,6 +171,7 @@ struct ChangedParameter<'d> {
     schema: Option<Arc<ParameterSchema>>,
 }
 
+/// The removed ones come first.
 fn changed_parameters<'d>(old: &'d Definition, new: &'d Definition) -> Vec<ChangedParameter<'d>> {
     let constraints = |parameter: &Parameter| {
         let Some(Json::Object(mut keywords)) = Json::parse(&parameter.schema) else { return None };
@@ -211,7 +234,7 @@ impl Check<'_> {
             return warnings;
         }
 
-        warnings.extend(self.caller_warnings(dependents, &changed));
+        warnings.extend(self.caller_warnings(dependents, &changed, losses));
         let timers =
             Vec::from_iter(dependents.timers.iter().map(|timer| (timer_name(timer), timer.parameters())));
         let count = dependents.timer_count;
@@ -281,39 +304,60 @@ impl Check<'_> {
         misfits
     }
 
-    fn caller_warnings(&mut self, dependents: &Dependents, changed: &[ChangedParameter<'_>]) -> Vec<String> {
+    /// Returns the warnings about calls. An unfinished run that passes a removed parameter is added to `losses`.
+    fn caller_warnings(
+        &mut self,
+        dependents: &Dependents,
+        changed: &[ChangedParameter<'_>],
+        losses: &mut Vec<String>,
+    ) -> Vec<String> {
+        let removed = &changed[..changed.partition_point(|parameter| parameter.is_removed)];
         let mut warnings = Vec::new();
         let mut unnamed = 0;
-        for (position, task) in dependents.callers.iter().enumerate() {
-            if position == CHECKED_MAX || !self.can_afford(task.definition.size()) {
+        let mut unnamed_losses = 0;
+        for (position, CallingTask { task, of_runs }) in dependents.callers.iter().enumerate() {
+            let bytes = task.definition.size() + of_runs.values().map(Sealed::size).sum::<usize>();
+            if position == CHECKED_MAX || !self.can_afford(bytes) {
                 warnings
                     .push(format!("its parameters change, and only {position} of its callers were checked"));
                 break;
             }
             let Ok(stored) = task.definition.open_definition() else { continue };
-            let next = self.replacements.get(&task.id).map_or(Some(&stored), Option::as_ref);
-            let problem = |definition| broken_call(self.caller, definition, dependents.task.id, changed);
+            let Some(next) = self.replacements.get(&task.id).map_or(Some(&stored), Option::as_ref) else {
+                continue;
+            };
 
             // Open runs keep their definition, even if the request corrects it.
-            let is_open = next.is_some() && !task.activity.open.is_empty();
-            let of_runs = || {
-                Some(format!(
-                    "in open runs that have yet to make it, {}",
-                    problem(&stored).filter(|_| is_open)?
-                ))
+            let running = Vec::from_iter(of_runs.values().filter_map(|it| it.open_definition().ok()));
+            let called = dependents.task.id;
+            let in_runs = |parameters: &[ChangedParameter<'_>]| {
+                let problem =
+                    running.iter().find_map(|it| broken_call(self.caller, it, called, parameters))?;
+                Some(format!("in open runs that have yet to make it, {problem}"))
             };
-            match next.and_then(problem).or_else(of_runs) {
-                Some(warning) if self.caller.reaches(task) && warnings.len() < NAMED_MAX => {
-                    warnings.push(warning)
-                }
-                Some(_) => unnamed += 1,
+
+            let loss = in_runs(removed);
+            let (named, others) = if loss.is_some() {
+                (&mut *losses, &mut unnamed_losses)
+            } else {
+                (&mut warnings, &mut unnamed)
+            };
+            let found = loss.or_else(|| broken_call(self.caller, next, called, changed));
+            match found.or_else(|| in_runs(changed)) {
+                Some(problem) if self.caller.reaches(task) && named.len() < NAMED_MAX => named.push(problem),
+                Some(_) => *others += 1,
                 None => {}
             }
         }
-        warnings.extend(
-            (unnamed > 0)
-                .then(|| format!("its new parameters do not fit the calls of other tasks ({unnamed})")),
-        );
+
+        if unnamed > 0 {
+            warnings.push(format!("its new parameters do not fit the calls of other tasks ({unnamed})"));
+        }
+        if unnamed_losses > 0 {
+            losses.push(format!(
+                "open runs of other tasks ({unnamed_losses}) pass a parameter that is removed"
+            ));
+        }
         warnings
     }
 }

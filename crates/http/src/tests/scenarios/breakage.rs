@@ -122,6 +122,23 @@ fn an_apply_drops_no_timer_or_job_and_none_of_their_values_unless_forced() {
 }
 
 #[test]
+fn an_apply_removes_no_parameter_that_an_unfinished_run_passes_unless_forced() {
+    let api = Client::start();
+    api.create(&label(colour()));
+    let caller = api.create_id(&parcel(json!({ "colour": "green" })));
+    let sleep = json!({ "name": "sleep", "wait": "1h" });
+    let stick = json!({ "name": "stick", "call": { "task": "label", "parameters": { "colour": "green" } } });
+    replace(&api, &caller, &json!({ "name": "parcel", "trigger": manual(), "steps": [sleep, stick] }));
+    run(&api, &caller);
+
+    // The run keeps the call that its task no longer has.
+    replace(&api, &caller, &parcel(json!({})));
+    let change = json!({ "tasks": [label(json!({}))] });
+    assert_eq!(api.post(APPLY, &change).expect(409)["code"], "force_required");
+    assert!(breakage(&api.post(APPLY, &with(change, json!({ "force": true })))).contains("`parcel`"));
+}
+
+#[test]
 fn a_backlog_is_counted_and_only_its_first_jobs_are_checked() {
     let api = Client::start();
     let task = api.create_id(&label(json!({})));
