@@ -30,7 +30,7 @@ pub struct Coverage {
 struct Run {
     task: TaskId,
     date: Day,
-    /// The sequence of the record that began its steps.
+    /// The sequence of the record that created or reopened it.
     began: u64,
 }
 
@@ -101,7 +101,7 @@ impl Witness {
                 let start = self.definitions.get(task).map_or(0, Definition::day_starts_at);
                 let date =
                     occurrence.date().unwrap_or(Day::in_utc(scheduled_at.minus(Span::seconds(start.into()))));
-                self.runs.insert(*execution, Run { task: *task, date, began: u64::MAX });
+                self.runs.insert(*execution, Run { task: *task, date, began: record.header.sequence });
                 self.check_start(*task, date, *occurrence);
                 if occurrence.date().is_some() {
                     self.check_join(*task, date, binding.as_ref().and_then(|it| it.parameters.as_ref()));
@@ -110,7 +110,7 @@ impl Witness {
             Event::TaskSkipped { task, occurrence, reason, .. } if let Some(date) = occurrence.date() => {
                 self.require("date-once", false, || format!("{task} was skipped for {date}: {reason:?}"));
             }
-            Event::TaskStarted { execution, .. } if let Some(run) = self.runs.get_mut(execution) => {
+            Event::TaskReopened { execution, .. } if let Some(run) = self.runs.get_mut(execution) => {
                 run.began = record.header.sequence;
             }
             Event::TaskCompleted { execution, result, .. } => self.read_success(*execution, result.as_ref()),

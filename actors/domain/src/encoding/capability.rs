@@ -186,6 +186,8 @@ capabilities! {
     Invitations = 26,
     /// A resume can skip the occurrences of its pause.
     SkippingResumes = 26,
+    /// A run receives events while it is queued, and a wait does not time out before they were matched.
+    QueuedWaits = 26,
 }
 
 impl Capability {

@@ -122,7 +122,9 @@ impl ClusterState {
                 StartEvent::Calendar { .. } | StartEvent::HoldsApplied(None) => true,
             },
             Event::Change(event, _) if let ChangeEvent::Restored { task, .. } = &**event => has_task(task),
-            Event::Date(event, _) if let DateEvent::Received { wait: (run, _), .. } = &**event => is_run(run),
+            Event::Date(event, _) if let DateEvent::Received { wait: (run, _), .. } = &**event => {
+                self.workflows.any_run(*run).is_some()
+            }
             Event::Agent(event, _) => self.has_subject_of_agent_event(tenant, event),
             Event::BackfillEnded { backfill, .. } => self.backfills.contains_key(backfill),
             Event::BulkCommitted { bulk, .. }

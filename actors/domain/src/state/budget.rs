@@ -166,6 +166,7 @@ impl ApplyContext<'_> {
             && let Some(open) = self.replica.executions.get(execution)
         {
             self.charge_if_bounded(placement_cost(&open.rules));
+            self.charge(self.replica.workflows.listening_cost(open));
         }
     }
 

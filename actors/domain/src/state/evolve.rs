@@ -93,7 +93,8 @@ impl ClusterState {
             Event::OwnerChanged { task, to, .. } => self.set_owner(header.tenant, *task, to),
             Event::Date(event, _) => self.evolve_dates(record, event),
             Event::ExecutionRedefined { execution, binding, .. } => {
-                self.evolve_redefined(*execution, binding.as_ref())
+                self.evolve_redefined(*execution, binding.as_ref());
+                self.begin_listening(*execution, header.sequence);
             }
             Event::StepSkipped { run, skip, .. } => self.workflows.skip_step(*run, skip.step),
             Event::RunHeld { run, .. } => self.workflows.set_held(*run, true),

@@ -20,7 +20,7 @@ pub enum Wait {
     Duration(Span),
     /// This second of the local day, at or after the run's scheduled time.
     TimeOfDay(u32),
-    /// The first matching event since the run began.
+    /// The first matching event since the run was created.
     Event {
         /// The event that is awaited.
         event: AwaitedEvent,
@@ -153,6 +153,12 @@ impl Step {
     #[must_use]
     pub fn wait(&self) -> Option<&Wait> {
         self.options.wait.as_deref()
+    }
+
+    /// The events that it waits for, if any.
+    #[must_use]
+    pub fn awaited_event(&self) -> Option<&AwaitedEvent> {
+        if let Wait::Event { event, .. } = self.wait()? { Some(event) } else { None }
     }
 
     /// The step's `poll`.

@@ -133,6 +133,10 @@ impl ApplyContext<'_> {
         for (execution, wait) in waits {
             let Some(open) = self.replica.executions.get(execution).cloned() else { continue };
             let Some(event) = execution_rules::timer_expired(&open, *wait, self.at) else { continue };
+            // The leader proposes the timeout again.
+            if self.replica.has_event_under_way(&open) {
+                continue;
+            }
             if open.is_delayed() && !open.id.is_step() {
                 self.end_delay(&open);
             } else if matches!(wait, Wait::Retry { .. }) || !self.replica.are_timeouts_suspended(&open) {

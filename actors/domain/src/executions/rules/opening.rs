@@ -134,8 +134,12 @@ impl ClusterState {
         self.quotas.opened(&execution);
         self.accounts.opened(&execution);
         self.accounts.queues.opened(&execution, &self.queue);
+        let is_run = !id.is_step() && execution.rules.is_workflow();
         self.executions.insert(id, Arc::new(execution));
         self.update_parking(id);
+        if is_run {
+            self.begin_listening(id, header.sequence);
+        }
     }
 
     /// The rules of an execution, without what its caller holds and narrowed to its hosts. `whole` is the run of a step.

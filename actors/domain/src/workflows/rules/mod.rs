@@ -1,7 +1,8 @@
 //! Runs of workflows: chains whose steps come from one definition instead of from linked tasks.
 //!
-//! A run is in the state from the start of the workflow's execution to its end. Records update it and mark it as
-//! due if it has a next move; the loop that follows chains then makes that move.
+//! A run is in the state from the start of the workflow's execution to its end, or from its creation if it waits for
+//! an event. Records update it and mark it as due if it has a next move; the loop that follows chains then makes
+//! that move.
 //!
 //! Invariant: a run ends only when none of its steps is open, so its resources are held until then.
 
@@ -17,6 +18,7 @@ mod host_overlap;
 mod lead;
 mod moves;
 mod polls;
+mod queued_waits;
 mod reach;
 pub(crate) mod requesters;
 mod retry;
@@ -137,6 +139,16 @@ impl Workflows {
         run.replan(self.plan_of(&run.definition));
         self.insert(id, run);
         self.change(id, |_| {});
+    }
+
+    /// Adds the run of an execution. It keeps the events that it has received in the queue.
+    fn add_run_of(&mut self, open: &Execution) {
+        let requesters = open.binding.iter().flat_map(|binding| &binding.requesters).cloned().collect();
+        let plan = self.plan_of(&open.definition);
+        let mut run =
+            WorkflowRun::new(open.tenant, open.task_version, open.definition.clone(), plan, requesters);
+        run.waits = self.runs.get(&open.id).and_then(|queued| queued.waits.clone());
+        self.insert(open.id, run);
     }
 
     fn insert(&mut self, id: ExecutionId, mut run: WorkflowRun) {
@@ -327,7 +339,7 @@ impl ClusterState {
     /// The run of an open execution of a workflow, from the start of its first step.
     #[must_use]
     pub fn workflow_run(&self, run: ExecutionId) -> Option<&WorkflowRun> {
-        self.workflows.runs.get(&run).map(|run| &**run)
+        self.workflows.any_run(run).filter(|run| !run.is_unstarted())
     }
 
     /// Updates runs for a record, before the record changes tasks and executions.
@@ -338,18 +350,8 @@ impl ClusterState {
                 let Some(open) = self.executions.get(execution).filter(|_| !execution.is_step()) else {
                     return;
                 };
-                if !self.workflows.runs.contains_key(execution) {
-                    let requesters =
-                        open.binding.iter().flat_map(|binding| &binding.requesters).cloned().collect();
-                    let plan = self.workflows.plan_of(&open.definition);
-                    let run = WorkflowRun::new(
-                        tenant,
-                        open.task_version,
-                        open.definition.clone(),
-                        plan,
-                        requesters,
-                    );
-                    self.workflows.insert(*execution, run);
+                if self.workflow_run(*execution).is_none() {
+                    self.workflows.add_run_of(open);
                 }
                 let is_called = open.caller().is_some();
                 let is_awaited = self.is_result_awaited(tenant, open.task);
@@ -359,14 +361,11 @@ impl ClusterState {
                 let sequence = record.header.sequence;
                 let mut needs_date = false;
                 self.workflows.change(*execution, |run| {
+                    needs_date = run.start_waits(sequence);
                     run.round = *attempt;
                     run.is_called = is_called;
                     run.is_awaited = is_awaited;
                     run.reach = reach;
-                    for wait in run.plan.steps.iter().filter_map(|planned| planned.step.wait()) {
-                        run.waits.get_or_insert_default().began = sequence;
-                        needs_date |= wait.needs_date();
-                    }
                 });
                 if needs_date {
                     self.ask_date_of_run(key, *execution, sequence);

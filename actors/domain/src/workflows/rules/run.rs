@@ -78,7 +78,7 @@ pub struct WorkflowRun {
     pub(super) hosts: Option<Box<HostProgress>>,
     #[serde(with = "Since::<24>")]
     pub(super) reach: Reach,
-    /// Present from its start if it has a `wait` step.
+    /// Present from its start if it has a `wait` step, and from its creation if that waits for an event.
     #[serde(with = "Since::<25>")]
     pub(super) waits: Option<Box<super::waits::RunWaits>>,
     /// Whether its next steps wait for the end of a [hold](super::holds).
@@ -253,6 +253,11 @@ impl WorkflowRun {
 
     /// The definition stands for the plan.
     pub(super) fn bytes(&self) -> usize {
+        // A backlog must not throttle the steps of the runs that have started.
+        if self.is_unstarted() {
+            return 0;
+        }
+
         let mut bytes = RUN_BYTES + self.definition.size();
         bytes += self.hosts.as_ref().map_or(0, |hosts| hosts.bytes(self.steps.len()));
         for step in &self.steps {

@@ -22,6 +22,7 @@ use super::Workflows;
 use super::moves::{ended_without_worker, position};
 use super::run::WorkflowRun;
 use crate::dependencies::by_date::{AwaitedDate, DateNeed};
+use crate::encoding::capability::Capability;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::{Execution, Occurrence};
 use crate::messages::event::{Event, GiveUpCause};
@@ -40,8 +41,8 @@ type StepKey = (ExecutionId, u16);
 /// What the waits of one round of a run know.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RunWaits {
-    /// The sequence of the record that began the round.
-    pub(super) began: u64,
+    /// The sequence of the record after which events count.
+    began: u64,
     /// The run's business date, once the leader has planned it.
     date: Option<Day>,
     /// The ends of the steps that wait for a time of day.
@@ -51,12 +52,15 @@ pub(super) struct RunWaits {
     /// What the steps that wait for a task need, unless that is a success for the run's date.
     #[serde(with = "Since::<26>")]
     awaited: BTreeMap<u16, AwaitedDate>,
+    /// Whether the run is in the state only to [receive events](super::queued_waits).
+    #[serde(with = "Since::<26>")]
+    is_unstarted: bool,
 }
 
 footprint! {
     RunWaits, 64 {
         heap: times, received, awaited;
-        flat: began, date;
+        flat: began, date, is_unstarted;
     }
 }
 
@@ -67,7 +71,7 @@ pub(super) struct WaitIndex {
     listeners: BTreeSet<(TenantId, Arc<str>, StepKey)>,
     /// The open steps that wait for a task.
     waiting: BTreeSet<(TenantId, AwaitedDate, ExecutionId)>,
-    /// All runs except those whose open steps are all waits. Only these need periodic checks.
+    /// All runs except the unstarted ones, and those whose open steps are all waits. Only these need periodic checks.
     pub(super) active: BTreeSet<ExecutionId>,
 }
 
@@ -84,7 +88,7 @@ impl WaitIndex {
     pub(super) fn update(&mut self, id: ExecutionId, run: &WorkflowRun, is_added: bool) {
         let Some(waits) = &run.waits else { return set(&mut self.active, id, is_added) };
 
-        let mut is_waiting = false;
+        let mut is_waiting = waits.is_unstarted;
         let mut is_working = false;
         for (step, (state, planned)) in run.steps.iter().zip(&run.plan.steps).enumerate() {
             let wait = planned.step.wait();
@@ -111,6 +115,61 @@ impl WaitIndex {
 }
 
 impl WorkflowRun {
+    pub(super) fn is_unstarted(&self) -> bool {
+        self.waits.as_ref().is_some_and(|waits| waits.is_unstarted)
+    }
+
+    /// Whether an event cannot be matched before the leader has planned the run's date.
+    pub(super) fn filters_by_date(&self) -> bool {
+        let mut waits = self.plan.steps.iter().filter_map(|planned| planned.step.wait());
+        waits.any(|wait| matches!(wait, Wait::Event { .. }) && wait.needs_date())
+    }
+
+    /// Lets a queued run receive events. `former` is the run with its earlier definition: a wait that has not changed
+    /// keeps its event.
+    pub(super) fn listen(&mut self, sequence: u64, is_unstarted: bool, former: Option<&Self>) {
+        let mut waits = RunWaits { began: sequence, is_unstarted, ..RunWaits::default() };
+        if let Some(former) = former
+            && let Some(before) = &former.waits
+        {
+            waits.began = before.began;
+            for (step, planned) in self.plan.steps.iter().enumerate() {
+                let is_same = |it: &u16| {
+                    former.plan.steps[usize::from(*it)].step.awaited_event() == planned.step.awaited_event()
+                };
+                if let Some((_, event)) = before.received.iter().find(|(it, _)| is_same(it)) {
+                    waits.received.insert(position(step), event.clone());
+                }
+            }
+        }
+        self.waits = Some(Box::new(waits));
+    }
+
+    /// Prepares the waits of a round that begins. Returns whether the leader has yet to be asked for its date.
+    pub(super) fn start_waits(&mut self, sequence: u64) -> bool {
+        let has_listened = self.round == 0 && self.waits.is_some();
+        let was_asked = has_listened && self.filters_by_date();
+
+        let mut needs_date = false;
+        for wait in self.plan.steps.iter().filter_map(|planned| planned.step.wait()) {
+            let waits = self.waits.get_or_insert_default();
+            waits.is_unstarted = false;
+            if !has_listened {
+                waits.began = sequence;
+            }
+            needs_date |= wait.needs_date();
+        }
+        needs_date && !was_asked
+    }
+
+    /// Whether an expression reads a parameter that gets its value from the previous run.
+    fn reads_watermark(&self, expression: &Expression) -> bool {
+        expression.paths().iter().any(|path| {
+            let parameter = path.get(1).and_then(|name| self.plan.parameters.get(name));
+            path[0] == "parameters" && parameter.is_some_and(|it| it.previous_pointer().is_some())
+        })
+    }
+
     /// The run's business date, if one of its waits needs it.
     pub(super) fn date(&self) -> Option<Day> {
         self.waits.as_ref()?.date
@@ -289,6 +348,19 @@ impl ClusterState {
         })
     }
 
+    /// Whether a wait must not time out yet, because an event that came in time may still end it.
+    pub(crate) fn has_event_under_way(&self, open: &Execution) -> bool {
+        let Occurrence::Step { step, .. } = open.occurrence else { return false };
+        let Some((_, run, planned)) = self.step_of(open) else { return false };
+        if planned.step.awaited_event().is_none() || !self.supports(Capability::QueuedWaits) {
+            return false;
+        }
+
+        let oldest = self.by_date.oldest_offer(open.tenant);
+        run.waits.as_ref().is_some_and(|waits| waits.received.contains_key(&step))
+            || oldest.is_some_and(|at| open.waits().any(|(until, _)| at <= until))
+    }
+
     /// Turns the event of an expired timer into the end of a `wait` or a `poll`.
     pub(crate) fn as_end_of_wait(&self, open: &Execution, event: Event, now: Timestamp) -> Event {
         let Some((_, _, planned)) = self.step_of(open) else { return event };
@@ -354,10 +426,8 @@ impl ApplyContext<'_> {
         event_bytes: usize,
     ) -> Option<TaskId> {
         self.charge(VISIT_COST);
-        let (whole, run) = self.replica.executions.get(&id).zip(self.replica.workflow_run(id))?;
-        let Wait::Event { event, .. } = run.plan.steps.get(usize::from(step))?.step.wait()? else {
-            return None;
-        };
+        let (whole, run) = self.replica.executions.get(&id).zip(self.replica.workflows.any_run(id))?;
+        let event = run.plan.steps.get(usize::from(step))?.step.awaited_event()?;
         if run.waits.as_ref()?.began > sequence {
             return None;
         }
@@ -372,6 +442,12 @@ impl ApplyContext<'_> {
         let Some(expression) = event.expression.as_ref().filter(|_| !Bug::UnfilteredWait.is_planted()) else {
             return Some(whole.task);
         };
+
+        // Watermarks are read at the start. A comparison with the default could let a wrong event through.
+        if run.round == 0 && whole.options().awaits_watermarks && run.reads_watermark(expression) {
+            self.charge(JSON_BYTE_COST * expression.cost(0));
+            return None;
+        }
 
         let parameters = whole.parameters().unwrap_or("{}");
         let date = run.date().map(|date| ("business_date".to_owned(), Json::Text(date.to_string())));

@@ -25,7 +25,7 @@ use escapement_formats::json::JsonError;
 use escapement_security::webhook::{WebhookError, WebhookRequest};
 
 use super::HookService;
-use super::payload::{execution_pointers, filter_pointers, reduce};
+use super::payload::{execution_pointers, filter_pointers, reduce, wait_pointers};
 use super::sender::{Message, subject_of};
 use super::service::no_such_hook;
 use crate::context::caller::{Caller, Consistency};
@@ -268,6 +268,7 @@ impl<'a> HookService<'a> {
     }
 
     /// The pointers of the listeners' filters, and those that their executions read. A retry can run a skipped or failed one.
+    /// An open run that waits for the event is a listener too, with the definition that it has.
     fn needed_pointers(
         self,
         tenant: TenantId,
@@ -290,6 +291,10 @@ impl<'a> HookService<'a> {
             {
                 pointers.extend(execution_pointers(&definition));
             }
+        }
+
+        for definition in self.deps.replica.read(|state| state.definitions_awaiting(tenant, event)) {
+            pointers.extend(wait_pointers(&definition.open_definition()?, event));
         }
         Ok(pointers)
     }

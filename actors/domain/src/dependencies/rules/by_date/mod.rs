@@ -265,6 +265,11 @@ impl ByDate {
         earlier.next().is_none().then_some((sequence, offer))
     }
 
+    /// When the oldest of a tenant's events was published that is still to be matched against waits.
+    pub(crate) fn oldest_offer(&self, tenant: TenantId) -> Option<Timestamp> {
+        self.offers.range((tenant, 0)..=(tenant, u64::MAX)).next().map(|(_, offer)| offer.at)
+    }
+
     fn tenants_with_offers(&self) -> Vec<TenantId> {
         let from = |tenant: u32| Some(self.offers.range((TenantId(tenant), 0)..).next()?.0.0);
         std::iter::successors(from(0), |tenant| from(tenant.0 + 1)).collect()

@@ -98,7 +98,7 @@ impl ClusterState {
         let first = self.callers_from(run.caller()).last().unwrap_or(run);
         let clock = self.dating_clock(run.tenant, &first.definition.open_definition().ok()?);
 
-        let steps = self.workflow_run(run.id)?.plan().steps.iter().enumerate();
+        let steps = self.workflows.any_run(run.id)?.plan().steps.iter().enumerate();
         let times = steps.clone().filter_map(|(step, planned)| match planned.step.wait()? {
             Wait::TimeOfDay(second) => Some((position(step), clock.time_from(first.scheduled_at, *second))),
             _ => None,

@@ -7,6 +7,7 @@ use crate::executions::failure::FailureClass;
 use crate::hosts::AgentRequest;
 use crate::hosts::instance::InstanceRequest;
 use crate::placement::ConcurrencyLimit;
+use crate::state::tests::starts::{hold, replace};
 use crate::workflows::{AwaitedEvent, Poll};
 
 fn expression(text: &str) -> Option<Expression> {
@@ -109,7 +110,7 @@ fn a_wait_for_a_task_passes_only_for_its_own_date_and_fails_after_its_time() {
 }
 
 #[test]
-fn a_wait_takes_the_first_matching_event_since_its_run_began() {
+fn a_wait_takes_the_first_matching_event_since_its_run_was_created() {
     let event = AwaitedEvent {
         name: "paid".into(),
         filter: [].into(),
@@ -131,6 +132,83 @@ fn a_wait_takes_the_first_matching_event_since_its_run_began() {
     assert_eq!(world.open().len(), 2, "an earlier event does not count");
     world.publish_date(r#"{"date":"1970-01-02"}"#);
     assert!(world.open().is_empty());
+}
+
+/// A workflow that runs alone, and ends with a wait for `paid`.
+fn shipping(filter: &str, mut steps: Vec<Step>) -> Definition {
+    let event = AwaitedEvent { name: "paid".into(), filter: [].into(), expression: expression(filter) };
+    steps.push(wait(Awaited::Event { event, within: Span::hours(1) }));
+    with_steps(Definition { trigger: Trigger::Manual, overlap: Overlap::QueueAll, ..definition() }, steps)
+}
+
+fn order(world: &mut World) {
+    let jobs = vec![NewJob::default()];
+    world.client(StartRequest::Run { task: PRICES, jobs, override_reason: None }.into()).expect("started");
+}
+
+fn pay(world: &mut World) {
+    let payload = Sealed::in_clear(r#"{"date":"1970-01-01"}"#.into());
+    world.client(Request::PublishEvent { name: "paid".into(), payload }).expect("published");
+}
+
+#[test]
+fn a_queued_run_receives_its_event_from_format_26() {
+    for filter in ["has(event.payload.date)", "event.payload.date == run.business_date"] {
+        for (format, left_open) in [(25, 2), (26, 0)] {
+            let mut world = World::at(format);
+            world.create(1, &shipping(filter, Vec::new()), None);
+            order(&mut world);
+            order(&mut world);
+            world.plan_dates();
+
+            pay(&mut world);
+            // The second run starts in the next command.
+            world.scheduler(Request::Continue).expect("continued");
+            world.plan_dates();
+            assert_eq!(world.open().len(), left_open, "{filter} in format {format}");
+        }
+    }
+}
+
+#[test]
+fn a_held_run_keeps_its_event_through_a_redefinition_unless_its_wait_changes() {
+    for (filter, left_open) in [("event.payload.n == 1", 0), ("event.payload.n == 2", 2)] {
+        let mut world = World::with_worker(8);
+        world.create(1, &shipping("event.payload.n == 1", Vec::new()), None);
+        hold(&mut world, PRICES);
+        order(&mut world);
+        world.publish_date(r#"{"n":1}"#);
+
+        let job = world.only_open();
+        assert!(world.replica.is_waiting_job(&job));
+        assert_eq!(world.replica.definitions_awaiting(job.tenant, "other").len(), 0);
+
+        replace(&mut world, &shipping(filter, vec![work("first")]));
+        let redefine = Request::Redefine { task: PRICES, version: 2, jobs: vec![job.id], since: Since };
+        world.client(redefine).expect("redefined");
+        world.client(Request::ResumeTask { task: PRICES }).expect("resumed");
+        world.scheduler(Request::Continue).expect("continued");
+        world.succeed_with(PRICES, "null");
+
+        assert_eq!(world.open().len(), left_open, "{filter}");
+        assert_eq!(world.replica.definitions_awaiting(job.tenant, "paid").is_empty(), left_open == 0);
+    }
+}
+
+#[test]
+fn a_wait_does_not_time_out_before_the_events_that_came_in_time_were_matched() {
+    let mut world = World::with_worker(8);
+    let serial = shipping("event.payload.date == run.business_date", Vec::new());
+    world.create(1, &Definition { overlap: Overlap::Allow, ..serial }, None);
+    order(&mut world);
+    world.plan_dates();
+
+    // No event is matched while the second run lacks its date.
+    order(&mut world);
+    pay(&mut world);
+    world.expire_timer();
+
+    assert_eq!((world.count(|it| it.name() == "TaskFailed"), world.open().len()), (0, 0));
 }
 
 #[test]
