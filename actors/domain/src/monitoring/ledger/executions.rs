@@ -122,9 +122,7 @@ impl Fold<'_> {
     /// Whether an execution belongs to a backfill that was given values before format 26, or runs after such an execution.
     fn has_other_values(&mut self, task: TaskId, occurrence: Occurrence) -> bool {
         match occurrence {
-            Occurrence::Backfill { backfill, .. } => {
-                self.has_task(task) && self.task(task).backfills_with_values.contains(&backfill)
-            }
+            Occurrence::Backfill { backfill, .. } => self.reader().is_backfill_with_values(task, backfill),
             Occurrence::After { run, .. } => self.reader().ancestors(task).into_iter().any(|ancestor| {
                 let instant = run.scheduled_at();
                 let is_run = |&backfill: &CommandId| {

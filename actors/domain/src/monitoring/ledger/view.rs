@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use escapement_base::collecting::CollectTree as _;
-use escapement_base::identifier::TaskId;
+use escapement_base::identifier::{CommandId, TaskId};
 use escapement_base::timestamp::Timestamp;
 
 use super::block::{number_of, numbers_of};
@@ -118,6 +118,12 @@ impl Reader<'_> {
     #[must_use]
     pub fn deleted_at(&self, task: TaskId) -> Option<Timestamp> {
         self.row(task)?.deleted_at
+    }
+
+    /// Whether a backfill was given values before format 26, so that it does other work than the occurrences.
+    #[must_use]
+    pub fn is_backfill_with_values(&self, task: TaskId, backfill: CommandId) -> bool {
+        self.row(task).is_some_and(|row| row.backfills_with_values.contains(&backfill))
     }
 
     /// One occurrence, unless it was not due or is only counted.

@@ -1,5 +1,9 @@
 //! Which run counts, and running work again. The clock begins at noon on Sunday, 1 March 2026.
 
+use escapement_actors::intent::Intent;
+use escapement_domain::starts::{NewJob, StartRequest};
+use escapement_service::testing::caller;
+
 use super::*;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -280,4 +284,50 @@ fn again_does_not_drop_the_values_that_a_date_had() {
     for (action, body) in [("run", json!({ "date": "2026-02-27", "again": true })), ("backfill", backfill)] {
         assert_eq!(post(&api, &task, action, body).problem(422, "invalid"), ["/again"]);
     }
+}
+
+#[test]
+fn a_run_with_other_values_from_format_25_does_no_date_from_before_its_task_existed() {
+    let api = Client::on(|| Api::in_format(25));
+    let task = api.create_id(&daily("sales"));
+    let south = json!({ "parameters": { "shop": "south" } });
+    let day = json!({ "from": "2026-02-25", "to": "2026-02-25" });
+    post(&api, &task, "backfill", with(day, south.clone())).expect(200);
+    finish(&api);
+    post(&api, &task, "run", with(south, json!({ "date": "2026-02-26" }))).expect(202);
+    finish(&api);
+    post(&api, &task, "backfill", json!({ "from": "2026-02-27", "to": "2026-02-27" })).expect(200);
+    finish(&api);
+    api.adopt_newest_format();
+
+    for date in ["2026-02-25", "2026-02-26"] {
+        let rerun = post(&api, &task, "rerun", json!({ "date": date, "confirm": [task] }));
+        assert_eq!(rerun.problem(422, "invalid"), ["/date"]);
+    }
+    let range = json!({ "from": "2026-02-25", "to": "2026-02-27" });
+    let started = post(&api, &task, "backfill", range).expect(200);
+    assert_eq!((&started["total"], left_out(&started)), (&json!(2), vec!["done".into()]));
+}
+
+#[test]
+fn a_run_that_format_25_put_just_after_an_instant_counts_for_it() {
+    let api = Client::on(|| Api::in_format(25));
+    let task = api.create_id(&daily("sales"));
+    // 0.5.0 gave this time, a millisecond after 18:00 on the day before, to a plain run for that date.
+    let job = NewJob { scheduled_at: Some(Timestamp(NOW.0 - 18 * HOUR_MS + 1)), ..NewJob::default() };
+    let id = task.parse().expect("an id");
+    let request = StartRequest::Run { task: id, jobs: vec![job], override_reason: None }.into();
+    let ada = caller("ada", "acme", &[Role::Admin]);
+    api.system.block_on(api.node().execute(&ada, Intent::OfTask { task: id, request })).expect("accepted");
+    finish(&api);
+    api.adopt_newest_format();
+
+    let date = json!({ "date": "2026-02-28" });
+    assert_eq!(post(&api, &task, "run", date.clone()).problem(422, "invalid"), ["/date"]);
+    let day = json!({ "from": "2026-02-28", "to": "2026-02-28" });
+    assert_eq!(left_out(&post(&api, &task, "backfill", day).expect(200)), ["done"]);
+
+    post(&api, &task, "rerun", with(date, json!({ "confirm": [task] }))).expect(200);
+    api.pass(1);
+    assert_eq!(running(&api)[0]["scheduled_at"], "2026-02-28T18:00:00.000Z");
 }

@@ -105,6 +105,10 @@ impl<'a> DateService<'a> {
 
     /// Whether a run for a date on which its task was not due has failed, and no other has made up for it.
     fn has_failed_run(self, date: &PassableDate) -> Result<bool, ServiceError> {
+        let task = self.deps.replica.read(|state| state.task(date.tenant, date.awaited.task).cloned());
+        // A task that was just deleted must not pass the wait.
+        let Some(task) = task else { return Ok(true) };
+
         let query = ExecutionQuery {
             task: Some(date.awaited.task),
             from: Some(date.span.0),
@@ -114,7 +118,7 @@ impl<'a> DateService<'a> {
         let mut failed = BTreeSet::new();
         let mut succeeded = BTreeSet::new();
         for row in self.deps.read_models.executions(date.tenant, &query)?.items {
-            let at = row.role().occurrence_time(row.occurrence, row.scheduled_at);
+            let at = self.ledger_service().occurrence_time(&task, &row)?;
             if row.status == Status::Succeeded {
                 succeeded.extend(at);
             } else if row.status.is_failure() {

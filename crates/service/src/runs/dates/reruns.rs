@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use escapement_actors::intent::Intent;
 use escapement_base::identifier::TaskId;
+use escapement_base::timestamp::Span;
 use escapement_boxed::boxed;
 use escapement_domain::dependencies::by_date::{
     DateRequest, KEPT_DAYS, RERUN_TASKS_MAX, Rerun, RerunEntry, RerunRejection, RerunStart, is_forgotten,
@@ -167,7 +168,10 @@ impl<'a> DateService<'a> {
         }
         if has_own_start && let Some(latest) = self.latest_run(caller, task, &definition, &work)? {
             refuse_foreign_secret(caller, &latest)?;
-            start.scheduled_at = latest.scheduled_at;
+            // A run from before format 26 may be a millisecond after the occurrence for which it counts.
+            if latest.scheduled_at != work.at.plus(Span(1)) {
+                start.scheduled_at = latest.scheduled_at;
+            }
             start.parameters =
                 sealed_values(self.given_values(caller, task, &definition, &latest)?).or(start.parameters);
             start.hosts.clone_from(&latest.options().hosts);

@@ -71,12 +71,21 @@ impl DateService<'_> {
         rows.extend(known.map(|id| self.deps.read_models.execution(task.tenant, id)).transpose()?.flatten());
 
         rows.retain(|row| row.role().dates.is_none_or(|dates| dates.business == date));
-        let is_regular =
-            |row: &&Arc<ExecutionRow>| row.role().occurrence_time(row.occurrence, row.scheduled_at).is_some();
-        if let Some(latest) = rows.iter().filter(is_regular).max_by_key(|row| row.fired_at) {
-            return Ok(Some(latest.clone()));
+        let mut regular = Vec::new();
+        let mut extra = Vec::new();
+        for row in rows {
+            if self.ledger_service().occurrence_time(task, &row)?.is_some() {
+                regular.push(row);
+            } else if matches!(row.occurrence, Occurrence::Backfill { .. }) {
+                extra.push(row.id);
+            }
+        }
+        if let Some(latest) = regular.into_iter().max_by_key(|row| row.fired_at) {
+            return Ok(Some(latest));
         }
 
+        // Before format 26, the state took the success of an extra run for that of the date.
+        let known = known.filter(|id| !extra.contains(id));
         let name = caller.name_in(definition);
         let takes_values =
             definition.parameters.values().any(|it| it.from.is_none() || it.previous_pointer().is_some());
@@ -88,17 +97,15 @@ impl DateService<'_> {
             );
             return Err(ServiceError::invalid("/date", detail));
         }
-        match rows.iter().find(|row| known.is_none() && matches!(row.occurrence, Occurrence::Backfill { .. }))
-        {
-            Some(extra) => Err(ServiceError::invalid(
+        match extra.first() {
+            Some(extra) if known.is_none() => Err(ServiceError::invalid(
                 "/date",
                 format!(
                     "`{name}` has had only an extra run for this date; `task run --date {date}` does the regular work, and with \
-                     `--like {}` it repeats that run",
-                    extra.id
+                     `--like {extra}` it repeats that run"
                 ),
             )),
-            None => Ok(None),
+            _ => Ok(None),
         }
     }
 

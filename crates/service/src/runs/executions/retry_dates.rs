@@ -58,7 +58,12 @@ impl ExecutionService<'_> {
         let ledger = self.ledger_service();
         let closure = match self.find_task(caller.tenant(), row.task) {
             _ if self.wants_again() => None,
-            Some(task) if is_due => ledger.closure(caller.tenant(), &task, row.scheduled_at)?,
+            Some(task) if is_due => {
+                let Some(at) = ledger.occurrence_time(&task, row)? else { return Ok(None) };
+                // The ledger lists a moved occurrence at its new time.
+                let at = if matches!(row.occurrence, Occurrence::Moved(_)) { row.scheduled_at } else { at };
+                ledger.closure(caller.tenant(), &task, at)?
+            }
             Some(task) if may_be_listed => {
                 let entry = ledger.read(caller.tenant(), |it| it.entry(task.id, row.scheduled_at))?.flatten();
                 entry.and_then(|entry| Closure::of(task.id, &entry))

@@ -93,7 +93,7 @@ impl LedgerService<'_> {
         loop {
             let page = self.deps.read_models.executions(task.tenant, &query)?;
             for row in page.items {
-                let Some(at) = row.role().occurrence_time(row.occurrence, row.scheduled_at) else { continue };
+                let Some(at) = self.occurrence_time(task, &row)? else { continue };
                 if row.status == Status::Succeeded {
                     closures.insert(at, Closure::Done(Some(row.id)));
                 } else if !row.status.is_final() {
@@ -130,7 +130,7 @@ impl LedgerService<'_> {
     ) -> Result<Option<Closure>, ServiceError> {
         let recorded = match self.read(tenant, |ledger| ledger.entry(task.id, at))?.flatten() {
             Some(entry) => Closure::of(task.id, &entry),
-            None => self.closures_by_runs(task, at..=at)?.remove(&at),
+            None => self.closures_by_runs(task, at..=at.plus(Span(1)))?.remove(&at),
         };
         Ok(recorded.or_else(|| self.work_under_way(task).remove(&at)))
     }

@@ -1,6 +1,7 @@
 //! The [ledger](escapement_domain::monitoring::ledger) as a caller may see it, and resolving its occurrences.
 
 pub(crate) mod closures;
+mod counted_runs;
 mod health;
 mod packed;
 mod resolving;
