@@ -5,6 +5,9 @@ use utoipa::ToSchema;
 
 use crate::ledger::LedgerItem;
 
+/// The dates that one line names. After a longer outage, it has the first ones and the last one.
+const DATES_SHOWN_MAX: usize = 14;
+
 /// A page of the open problems.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct OpenProblemPage {
@@ -80,6 +83,11 @@ pub fn undone_work(mut dates: Vec<String>, is_recovered: bool) -> Option<String>
         count => format!("{count} occurrences were"),
     };
     dates.dedup();
+    if dates.len() > DATES_SHOWN_MAX {
+        let omitted = DATES_SHOWN_MAX - 1..dates.len() - 1;
+        dates[omitted.start] = "…".to_owned();
+        dates.drain(omitted.start + 1..omitted.end);
+    }
     let recovery = if is_recovered { "; a later one has succeeded" } else { "" };
     Some(format!("{count} not done: {}{recovery}", dates.join(", ")))
 }

@@ -25,7 +25,7 @@ use crate::profile::{LISTED_SLACK, Profile, STARTED_WITHIN};
 
 /// A task with at most this many occurrences a day keeps its earlier problems in the list.
 const RARE_PER_DAY_MAX: u64 = 4;
-/// How long it keeps them.
+/// How long it keeps them, from when they were recorded.
 const LISTED_FOR: Span = Span::hours(7 * 24);
 
 /// A situation in which a list was judged.
@@ -231,8 +231,18 @@ impl Listing<'_> {
         self.interval().is_some() && days.chunk_by(Day::eq).any(|day| day.len() as u64 > RARE_PER_DAY_MAX)
     }
 
+    /// The earliest and the latest end of an occurrence's week. If it was recorded promptly, the week begins at its scheduled time.
+    fn listed_until(&self, at: Timestamp) -> (Timestamp, Timestamp) {
+        let end = |recorded: Timestamp| {
+            let start = if recorded.since(at) > STARTED_WITHIN { recorded } else { at };
+            start.plus(LISTED_FOR)
+        };
+        let (first, last) = self.truth.undone_at.get(&at).copied().unwrap_or((at, at));
+        (end(first), end(last))
+    }
+
     fn is_expired(&self, at: Timestamp) -> bool {
-        self.now > at.plus(LISTED_FOR).plus(LISTED_SLACK)
+        self.now > self.listed_until(at).1.plus(LISTED_SLACK)
     }
 
     fn has_succeeded_after(&self, at: Timestamp) -> bool {
@@ -251,7 +261,7 @@ impl Listing<'_> {
             self.cover(Case::Excused, fate == Some(Fate::Excused));
             self.cover(Case::Resolved, fate == Some(Fate::Resolved));
             if fate == Some(Fate::Undone) {
-                let is_recent = self.now.plus(LISTED_SLACK) <= at.plus(LISTED_FOR);
+                let is_recent = self.now.plus(LISTED_SLACK) <= self.listed_until(at).0;
                 let is_followed = self.has_succeeded_after(at);
                 if is_rare && is_recent {
                     self.require(listed.contains(&at), || format!("the occurrence at {at} was not done"));

@@ -45,6 +45,8 @@ pub(super) struct OpenWork {
 pub(super) struct Truth {
     /// The due occurrences, each with whether somebody chose that it does not run.
     pub(super) due: BTreeMap<Timestamp, bool>,
+    /// The first and the last time at which a record has said that an occurrence did not run, or did not succeed.
+    pub(super) undone_at: BTreeMap<Timestamp, (Timestamp, Timestamp)>,
     /// The executions that work for a scheduled time.
     pub(super) executions: BTreeMap<ExecutionId, Timestamp>,
     completed: BTreeSet<ExecutionId>,
@@ -73,6 +75,10 @@ pub(super) struct Truth {
 impl Truth {
     pub(super) fn is_paused(&self, at: Timestamp) -> bool {
         self.pauses.iter().any(|(after, through)| *after < at && at <= *through)
+    }
+
+    fn note_undone(&mut self, at: Timestamp, now: Timestamp) {
+        self.undone_at.entry(at).or_insert((now, now)).1 = now;
     }
 
     fn end_pauses(&mut self, now: Timestamp) {
@@ -153,12 +159,18 @@ impl Truth {
                     self.overlaps.insert(*at, self.work_ahead(now));
                 }
                 self.open.remove(&execution);
+                if let Some(at) = self.executions.get(&execution).copied() {
+                    self.note_undone(at, now);
+                }
             }
             Event::TaskFailed { execution, .. }
             | Event::TaskTimedOut { execution, .. }
             | Event::TaskLost { execution, .. } => {
                 if let Some(work) = self.open.remove(&execution).filter(|_| !execution.is_step()) {
                     self.failures.insert(work.scheduled_at);
+                }
+                if let Some(at) = self.executions.get(&execution).copied() {
+                    self.note_undone(at, now);
                 }
             }
             _ => {}
@@ -224,6 +236,7 @@ impl Truth {
                     scheduled_at,
                     is_chosen || *reason == SkipReason::Missed && self.is_paused(scheduled_at),
                 );
+                self.note_undone(scheduled_at, now);
                 if matches!(reason, SkipReason::Overlap | SkipReason::OverlapQueueFull) {
                     self.overlaps.insert(scheduled_at, self.work_ahead(now));
                 }
@@ -237,6 +250,7 @@ impl Truth {
                     range.and_then(|range| Some(range.instants(&history.timetable(task, range.segment)?)));
                 for at in instants.unwrap_or_default() {
                     self.due.insert(at, is_forbidden || self.is_paused(at));
+                    self.note_undone(at, now);
                 }
                 self.next = next;
             }

@@ -128,8 +128,8 @@ async fn work_shifts(world: &Rc<World>) -> Operator {
         // The outage has swallowed occurrence 2.
         (periods(3), &switch_on),
         (periods(4), &[Order::Resolve(steady, 2), Order::Backfill(orphaned, 1)]),
-        // The first occurrences are now more than a week old.
-        (periods(31), &[]),
+        // The verdicts of the first occurrences, and of the swallowed one, are now more than a week old.
+        (periods(32), &[]),
     ];
 
     for (number, (offset, orders)) in (1..).zip(shifts) {

@@ -145,7 +145,7 @@ impl Fold<'_> {
         row.note(&entry);
         let unsettled = row.next.unwrap_or(Timestamp::MAX);
         if entry.is_problem() {
-            self.rows.mark_problem(task, entry.at);
+            self.list_problem(task, entry.at);
         }
         self.rows.block_mut(self.source, task, entry.at).put(entry, unsettled);
     }
@@ -324,6 +324,9 @@ impl Fold<'_> {
         self.settle_unsettled(task, &deleted);
         self.stop_awaiting(task, deleted);
         self.unlink(task);
+        if !self.rows.belated(self.source, task).is_empty() {
+            self.rows.belated_mut(self.source, task).clear();
+        }
 
         let now = self.at;
         let row = self.task(task);

@@ -25,6 +25,8 @@ const MAP_NODE_ENTRIES: usize = 11;
 
 /// The calendars by name, each with the person who saved it.
 pub(super) type Calendars = BTreeMap<Arc<str>, (Arc<str>, Arc<Calendar>)>;
+/// When each of a task's belated problems was recorded, by its scheduled time.
+pub(super) type Belated = BTreeMap<Timestamp, Timestamp>;
 /// Rows to write or, without a value, to remove.
 pub type Changes = Vec<(Key, Option<Vec<u8>>)>;
 
@@ -55,7 +57,7 @@ pub enum Key {
     },
     /// The creation time of a task that is not in the ledger. It anchors an interval that the task may get later.
     Created(TaskId),
-    /// Marks a task that had a problem on a day in UTC.
+    /// Marks a task with a problem that is listed from a day in UTC.
     Problem {
         /// The number of the day.
         day: u32,
@@ -64,6 +66,9 @@ pub enum Key {
     },
     /// A task's waiting steps, and the hosts that it has left out.
     Waits(TaskId),
+    /// A task's problems that were recorded well after their scheduled times. They have a row of their own, because a node
+    /// in format 25 must write no field that the last release cannot read.
+    Belated(TaskId),
 }
 
 impl Key {
@@ -104,6 +109,7 @@ impl Key {
             Self::Created(task) => (6, None, Some(task)),
             Self::Problem { day, task } => (7, Some(day), Some(task)),
             Self::Waits(task) => (8, None, Some(task)),
+            Self::Belated(task) => (9, None, Some(task)),
         };
         let mut bytes = Vec::with_capacity(1 + size_of::<u32>() + size_of::<u128>());
         bytes.push(kind);
@@ -229,6 +235,8 @@ pub(super) struct Rows {
     problems: BTreeSet<(u32, TaskId)>,
     /// The rows of [`Key::Waits`], each with whether the source has it.
     waits: BTreeMap<TaskId, (WaitRow, bool)>,
+    /// The rows of [`Key::Belated`].
+    belated: BTreeMap<TaskId, Belated>,
     /// Tasks that are in neither `tasks` nor `blocks`. A record looks its task up many times, so those maps must stay small.
     kept: BTreeMap<TaskId, KeptTask>,
     kept_bytes: usize,
@@ -238,7 +246,7 @@ impl Rows {
     /// The number of rows, apart from the kept ones.
     pub(super) fn len(&self) -> usize {
         let flags = self.absent.len() + self.created.len() + self.problems.len();
-        self.tasks.len() + self.blocks.len() + self.waits.len() + flags
+        self.tasks.len() + self.blocks.len() + self.waits.len() + self.belated.len() + flags
     }
 
     pub(super) fn kept_bytes(&self) -> usize {
@@ -352,6 +360,17 @@ impl Rows {
         &mut self.waits.entry(task).or_insert_with(stored).0
     }
 
+    pub(super) fn belated(&self, source: &dyn Source, task: TaskId) -> Cow<'_, Belated> {
+        match self.belated.get(&task) {
+            Some(row) => Cow::Borrowed(row),
+            None => Cow::Owned(load(source, Key::Belated(task)).unwrap_or_default()),
+        }
+    }
+
+    pub(super) fn belated_mut(&mut self, source: &dyn Source, task: TaskId) -> &mut Belated {
+        self.belated.entry(task).or_insert_with(|| load(source, Key::Belated(task)).unwrap_or_default())
+    }
+
     pub(super) fn put_created(&mut self, task: TaskId, at: Timestamp) {
         self.created.insert(task, Some(at));
     }
@@ -409,6 +428,9 @@ impl Rows {
             if is_stored || !row.is_empty() {
                 changes.push((Key::Waits(task), (!row.is_empty()).then(|| codec::encode(&row))));
             }
+        }
+        for (task, row) in self.belated {
+            changes.push((Key::Belated(task), (!row.is_empty()).then(|| codec::encode(&row))));
         }
         if let Some(calendars) = self.calendars {
             changes.push((Key::Calendars, (!calendars.is_empty()).then(|| codec::encode(&calendars))));

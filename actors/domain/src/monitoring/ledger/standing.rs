@@ -1,7 +1,7 @@
 //! The health of a task: which of its failed and missing occurrences still need a person.
 //!
 //! The latest verdict always counts. A task that is due at most four times a day does other work each time, so its earlier
-//! problems count too, for a week. For a more frequent task, the next success covers them.
+//! problems count too, for a week after they were recorded. For a more frequent task, the next success covers them.
 
 use escapement_base::collecting::SharedSort as _;
 use escapement_base::identifier::TaskId;
@@ -9,13 +9,18 @@ use escapement_base::planted::Bug;
 use escapement_base::timestamp::{Span, Timestamp};
 
 use super::entry::{Day, Entry, EntryOutcome, Verdict};
+use super::fold::Fold;
 use super::task::{RECENT, TaskRow};
 use super::view::Reader;
-use super::{PROBLEM_LISTED_FOR, RARE_PER_DAY_MAX};
+use super::{PROBLEM_LISTED_FOR, RARE_PER_DAY_MAX, START_GRACE};
 use crate::tasks::state::LastExecution;
 
 /// How far back a task's health looks for occurrences that have not started.
 const OVERDUE_LOOKBACK: Span = Span::hours(32 * 24);
+/// How long after its scheduled time a problem can be recorded and still get its week. This bounds the blocks that are read.
+const BELATED_AGE_MAX: Span = Span::hours(100 * 24);
+/// The belated problems that a task remembers: as many as a rare task can have in that time.
+const BELATED_MAX: usize = 400;
 
 /// The health of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,6 +65,26 @@ impl Standing {
     }
 }
 
+impl Fold<'_> {
+    /// Begins the week in which a problem is listed. For a problem that is recorded promptly, the scheduled time stands for
+    /// the time of the record, so that most problems need no further row.
+    pub(super) fn list_problem(&mut self, task: TaskId, at: Timestamp) {
+        let now = self.at;
+        let age = now.since(at);
+        if age <= START_GRACE || age > BELATED_AGE_MAX {
+            return self.rows.mark_problem(task, at);
+        }
+
+        self.rows.mark_problem(task, now);
+        let belated = self.rows.belated_mut(self.source, task);
+        belated.retain(|_, recorded_at| now.since(*recorded_at) <= PROBLEM_LISTED_FOR);
+        belated.insert(at, now);
+        if belated.len() > BELATED_MAX {
+            belated.pop_first();
+        }
+    }
+}
+
 impl Reader<'_> {
     /// The health of a task.
     #[must_use]
@@ -70,11 +95,17 @@ impl Reader<'_> {
         let late = row.late.clone().filter(|(succeeded_at, _)| self.now.since(*succeeded_at) <= RECENT);
         let late = self.overdue(task, &row).or(late.map(|(_, entry)| entry));
 
-        // Zones differ from UTC by less than a day, and a business date can end almost a day after midnight.
         let from = self.now.minus(PROBLEM_LISTED_FOR);
-        let days = Day(Day::in_utc(from).0 - 2)..=Day(Day::in_utc(self.now).0 + 1);
+        let mut belated = self.rows.belated(self.source, task).into_owned();
+        belated.retain(|_, recorded_at| *recorded_at >= from);
+        let oldest = belated.keys().next().map_or(from, |at| from.min(*at));
+
+        // Zones differ from UTC by less than a day, and a business date can end almost a day after midnight.
+        let first_day = |at: Timestamp| Day(Day::in_utc(at).0 - 2);
+        let days = first_day(oldest)..=Day(Day::in_utc(self.now).0 + 1);
         let recorded = self.stored_days(task, &row, &days);
-        let is_crowded = recorded.days().values().any(|day| day.total() > RARE_PER_DAY_MAX);
+        let is_crowded =
+            recorded.days().range(first_day(from)..).any(|(_, day)| day.total() > RARE_PER_DAY_MAX);
         let mut week = recorded.entries;
 
         let mut latest = row.latest.clone();
@@ -88,7 +119,7 @@ impl Reader<'_> {
             week.extend(missing);
             week.shared_sort_by_key(|entry| entry.at);
         }
-        week.retain(|entry| entry.at >= from);
+        week.retain(|entry| entry.at >= from || belated.contains_key(&entry.at));
 
         let current = latest.as_ref().filter(|latest| latest.is_problem());
         let is_earlier = |entry: &&Entry| entry.is_problem() && current.is_none_or(|it| entry.at < it.at);

@@ -14,7 +14,7 @@ use crate::context::error::ServiceError;
 
 /// The tasks that may need attention, and are examined.
 pub(crate) const UNHEALTHY_TASKS_MAX: usize = 10_000;
-/// The marks that are read. A task has one for each day of the last week on which it had a problem.
+/// The marks that are read. A task has one for each day of the last week on which a problem was recorded.
 const MARKS_MAX: usize = 10 * UNHEALTHY_TASKS_MAX;
 /// Tasks that are read between two yields.
 const TASKS_PER_TURN: usize = 256;

@@ -52,6 +52,33 @@ fn a_later_success_leaves_a_nightly_failure_open_for_a_week() {
 }
 
 #[test]
+fn the_nights_of_a_long_outage_stay_open_for_a_week_after_it() {
+    let mut world = World::with_worker(8);
+    let task = world.create(1, &daily(), Some(DAY));
+    for day in 40..=47 {
+        world.reach_day(day, &[task]);
+        world.complete_open(task);
+        assert_eq!(world.open_days(task), Vec::from_iter(1..40), "day {day}");
+    }
+
+    world.now += HOUR;
+    assert!(world.is_healthy(task));
+}
+
+#[test]
+fn a_task_is_found_for_a_week_after_an_old_night_has_failed() {
+    let mut world = World::with_worker(8);
+    let task = world.create(1, &daily(), Some(DAY));
+    world.reach_day(1, &[task]);
+    world.now = 20 * DAY;
+    world.end_open(task, failure());
+
+    let (ledger, _) = world.folded();
+    let is_found = |day: i64| ledger.reader(&NoRows, Timestamp(day * DAY)).cached_troubles().contains(&task);
+    assert_eq!([27, 28].map(is_found), [true, false]);
+}
+
+#[test]
 fn the_next_success_covers_the_failure_of_a_frequent_task_even_on_its_first_day() {
     let mut world = World::with_worker(8);
     let definition = every(Span::hours(1));

@@ -28,6 +28,8 @@ async fn a_missing_run_stays_listed_for_a_week_although_the_next_one_succeeds() 
             scene.node.succeed(scene.open_run(task));
         }
     }
+    assert_eq!(scene.summary().await, ["missing sync"], "exactly a week after the miss was recorded");
+    scene.pass(Span::seconds(1));
     assert_eq!(scene.summary().await, NOTHING);
 }
 
