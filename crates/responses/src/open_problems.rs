@@ -84,9 +84,8 @@ pub fn undone_work(mut dates: Vec<String>, is_recovered: bool) -> Option<String>
     };
     dates.dedup();
     if dates.len() > DATES_SHOWN_MAX {
-        let omitted = DATES_SHOWN_MAX - 1..dates.len() - 1;
-        dates[omitted.start] = "…".to_owned();
-        dates.drain(omitted.start + 1..omitted.end);
+        let omitted = DATES_SHOWN_MAX - 2..dates.len() - 1;
+        dates.splice(omitted, ["…".to_owned()]);
     }
     let recovery = if is_recovered { "; a later one has succeeded" } else { "" };
     Some(format!("{count} not done: {}{recovery}", dates.join(", ")))

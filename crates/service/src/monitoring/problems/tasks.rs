@@ -152,6 +152,18 @@ fn disabled_owner(
     }
 }
 
+/// The first of the newest open occurrences that a problem of this kind describes: failed ones, or those that are missing for
+/// the same cause.
+fn streak_start(kind: ProblemKind, open: &[Entry]) -> Option<Timestamp> {
+    let newest = open.last()?;
+    let is_described = |entry: &&Entry| match kind {
+        ProblemKind::Failed => entry.verdict() == Verdict::Failed,
+        ProblemKind::Missing => entry.outcome == newest.outcome,
+        _ => false,
+    };
+    open.iter().rev().take_while(is_described).map(|entry| entry.at).min()
+}
+
 fn overdue(task: TaskId, name: &str, entry: &Entry) -> Problem {
     let execution = entry.execution(task);
     let remedy = match execution {
@@ -359,7 +371,7 @@ impl ProblemService<'_> {
             remedies.push(Remedy::of("run it again", &["task", "run", &suspect.name]));
         }
 
-        let times = standing.open.first().map(|entry| entry.at).into_iter();
+        let times = streak_start(kind, &standing.open).into_iter();
         let times =
             times.chain(failure.map(|it| it.finished_at)).chain(suspect.automatic_pause.map(|it| it.0));
         let since = times.min().or(suspect.last.map(|last| last.finished_at)).unwrap_or_else(|| self.now());

@@ -1,5 +1,7 @@
 //! Work that was not done, and tasks that can no longer run.
 
+use escapement_task_files::tasks::ValidatedTask;
+
 use super::*;
 use crate::admin::access::api_keys::ApiKeyInput;
 
@@ -31,6 +33,53 @@ async fn a_missing_run_stays_listed_for_a_week_although_the_next_one_succeeds() 
     assert_eq!(scene.summary().await, ["missing sync"], "exactly a week after the miss was recorded");
     scene.pass(Span::seconds(1));
     assert_eq!(scene.summary().await, NOTHING);
+}
+
+#[actix_web::test]
+async fn a_failed_occurrence_is_retried_and_no_backfill_includes_it() {
+    let scene = Scene::start().await;
+    let fields = json!({ "trigger": cron("0 3,12 * * *"), "misfire": { "policy": "skip" } });
+    let task = scene.create("sync", fields).await;
+    scene.pass(DAY);
+    let run = scene.open_run(task);
+    scene.node.fail(run);
+    assert_eq!(scene.problem(ProblemKind::Failed).await.since, NOW.plus(DAY), "not that of the missing one");
+
+    scene.pass(Span::hours(30));
+    let missing = scene.problem(ProblemKind::Missing).await;
+    assert_eq!(missing.since, NOW.plus(Span::hours(39)), "the first miss after the failure");
+    let night = NOW.plus(Span::hours(15));
+    assert_eq!(
+        commands(&missing),
+        [
+            format!("escapement task backfill sync --from {night} --to {night}"),
+            format!("escapement execution retry {run}"),
+            "escapement task backfill sync --from 2026-03-03 --to 2026-03-03".to_owned(),
+            "escapement resolve sync --from 2026-03-02 --to 2026-03-03 --reason REASON".to_owned(),
+        ]
+    );
+}
+
+#[actix_web::test]
+async fn a_night_that_the_schedule_no_longer_has_is_run_for_its_date() {
+    let scene = Scene::start().await;
+    let fields = json!({ "trigger": cron("0 3 * * *"), "misfire": { "policy": "skip" } });
+    let task = scene.create("backup", fields).await;
+    scene.pass(Span::hours(48));
+
+    let stored = scene.node.service.find_task("acme", task).expect("it exists");
+    let mut definition = stored.definition.open_definition().expect("readable");
+    definition.start_at = Some(NOW.plus(DAY));
+    let changed = ValidatedTask { definition, state: None };
+    scene.node.service.task_service().update_task(&scene.ada, task, None, changed).await.expect("saved");
+
+    assert_eq!(
+        commands(&scene.problem(ProblemKind::Missing).await)[..2],
+        [
+            "escapement task run backup --date 2026-03-02",
+            "escapement task backfill backup --from 2026-03-03 --to 2026-03-03",
+        ]
+    );
 }
 
 #[actix_web::test]
@@ -213,12 +262,13 @@ async fn a_successor_is_not_offered_to_run_before_its_predecessor_is_done_or_giv
     let load = scene.create("load", json!({ "trigger": cron("0 12 * * *") })).await;
     scene.create("report", json!({ "trigger": { "type": "after", "tasks": [load.to_string()] } })).await;
     scene.pass(DAY);
-    scene.node.fail(scene.open_run(load));
+    let run = scene.open_run(load);
+    scene.node.fail(run);
 
     assert_eq!(scene.summary().await, ["failed load", "(missing report)"]);
     let missing = scene.problem(ProblemKind::Missing).await;
     let date = missing.occurrences[0].day;
-    assert_eq!(commands(&missing)[0], format!("escapement task backfill load --from {date} --to {date}"));
+    assert_eq!(commands(&missing)[0], format!("escapement execution retry {run}"));
 
     let ledger = scene.node.service.ledger_service();
     ledger.resolve(&scene.ada, load, NOW.plus(DAY), "no data").await.expect("resolved");
@@ -236,11 +286,12 @@ async fn a_join_by_date_is_offered_to_go_on_once_its_predecessor_is_given_up() {
     scene.create("settle", json!({ "trigger": { "type": "after", "tasks": tasks, "by": "date" } })).await;
     scene.pass(DAY);
     scene.node.succeed(scene.open_run(trades));
-    scene.node.fail(scene.open_run(prices));
+    let run = scene.open_run(prices);
+    scene.node.fail(run);
     scene.node.settle();
     let missing = scene.problem(ProblemKind::Missing).await;
     let date = missing.occurrences[0].day;
-    assert_eq!(commands(&missing)[0], format!("escapement task backfill prices --from {date} --to {date}"));
+    assert_eq!(commands(&missing)[0], format!("escapement execution retry {run}"));
 
     let ledger = scene.node.service.ledger_service();
     ledger.resolve(&scene.ada, prices, NOW.plus(DAY), "closed").await.expect("resolved");
