@@ -12,7 +12,7 @@ use escapement_actors::ports::{
     AttemptEnd, AttemptOrder, Clock, Executor, Finished, OutputChunk, OutputSink, OutputStream,
 };
 use escapement_base::json::Alteration;
-use escapement_base::limits::PARAMETER_VALUES_BYTES_MAX;
+use escapement_base::limits::{EVENT_PAYLOAD_BYTES_MAX, PARAMETER_VALUES_BYTES_MAX};
 use escapement_domain::dependencies::rules::chains::AttemptValues;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::tasks::action::Action;
@@ -54,12 +54,8 @@ pub fn check_values(values: &AttemptValues) -> Result<(), String> {
     let given = document.field("parameters");
     for (name, parameter) in &values.parameters {
         let Some(value) = given.and_then(|given| given.field(name)) else {
-            let source = parameter.from.as_deref().map(|from| format!("the cause has no `{}`", shown(from)));
-            let source = source.unwrap_or_else(|| "none was given".into());
-            return Err(format!(
-                "the parameter `{name}` has no value: {source}, or the values exceed {PARAMETER_VALUES_BYTES_MAX} \
-                 bytes in total; a larger value must be a parameter of `type: file`"
-            ));
+            let used_bytes = given.map_or(0, |given| given.to_string().len());
+            return Err(missing_value(name, parameter, used_bytes));
         };
         let advice = parameter
             .previous_pointer()
@@ -75,6 +71,25 @@ pub fn check_values(values: &AttemptValues) -> Result<(), String> {
         })?;
     }
     Ok(())
+}
+
+/// The error for a parameter without a value, when the other values have `used_bytes`.
+fn missing_value(name: &str, parameter: &Parameter, used_bytes: usize) -> String {
+    let from = parameter.from.as_deref();
+    let source =
+        from.map_or_else(|| "none was given".into(), |from| format!("the cause has no `{}`", shown(from)));
+    let error = format!("the parameter `{name}` has no value: {source}");
+
+    // A value that does not fit is left out too, and the attempt does not have the cause to tell which happened.
+    // A payload is small, but a default or the result of a workflow can exceed the limit.
+    let is_from_event = parameter.default.is_none() && from.is_some_and(|from| from.starts_with("/event/"));
+    if is_from_event && used_bytes + EVENT_PAYLOAD_BYTES_MAX <= PARAMETER_VALUES_BYTES_MAX {
+        return error;
+    }
+    format!(
+        "{error}, or the values exceed {PARAMETER_VALUES_BYTES_MAX} bytes in total; a larger value must be a \
+         parameter of `type: file`"
+    )
 }
 
 /// Whether checking this many bytes of values is cheaper than passing the work to another thread.
@@ -179,6 +194,13 @@ mod tests {
         let invalid = payload_with(r#"{"count":0}"#).expect_err("too small");
         assert!(invalid.starts_with("invalid parameter `count`: "), "{invalid}");
         let missing = payload_with("{}").expect_err("no value");
-        assert!(missing.contains("`count` has no value: the cause has no `/event/payload/n`"), "{missing}");
+        assert!(missing.ends_with("`count` has no value: the cause has no `/event/payload/n`"), "{missing}");
+    }
+
+    #[test]
+    fn the_size_limit_is_named_if_the_missing_value_may_have_exceeded_it() {
+        let others = format!(r#"{{"text":"{}"}}"#, "x".repeat(PARAMETER_VALUES_BYTES_MAX - 100));
+        let missing = payload_with(&others).expect_err("no value");
+        assert!(missing.contains("or the values exceed"), "{missing}");
     }
 }
