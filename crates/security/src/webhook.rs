@@ -21,6 +21,20 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
+/// The names of the headers of Standard Webhooks.
+#[derive(Clone, Copy)]
+struct StandardHeaders {
+    id: &'static str,
+    timestamp: &'static str,
+    signature: &'static str,
+}
+
+const WEBHOOK_HEADERS: StandardHeaders =
+    StandardHeaders { id: "webhook-id", timestamp: "webhook-timestamp", signature: "webhook-signature" };
+/// Svix signs in the same way, but uses the standard names only for some of its customers.
+const SVIX_HEADERS: StandardHeaders =
+    StandardHeaders { id: "svix-id", timestamp: "svix-timestamp", signature: "svix-signature" };
+
 /// A request from a sender of webhooks.
 #[derive(Clone, Copy)]
 pub struct WebhookRequest<'a> {
@@ -105,6 +119,18 @@ impl<'a> WebhookRequest<'a> {
         found.map(|(_, value)| *value).filter(|value| !value.is_empty())
     }
 
+    /// The message id of Standard Webhooks. It is the id that their signature must cover.
+    #[must_use]
+    pub fn standard_id(self) -> Option<&'a str> {
+        self.header(self.standard_headers().id)
+    }
+
+    /// The id selects all three names, so that an id which was added to a signed request cannot make it a new delivery.
+    fn standard_headers(self) -> StandardHeaders {
+        let is_svix = self.header(WEBHOOK_HEADERS.id).is_none() && self.header(SVIX_HEADERS.id).is_some();
+        if is_svix { SVIX_HEADERS } else { WEBHOOK_HEADERS }
+    }
+
     /// Checks that the sender knows the secret.
     ///
     /// # Errors
@@ -174,16 +200,16 @@ impl<'a> WebhookRequest<'a> {
     }
 
     fn verify_standard(self, secret: &str, now: Timestamp) -> Result<(), WebhookError> {
-        const HEADER: &str = "webhook-signature";
-        let items = self.required(HEADER)?.split(' ');
-        let id = self.required("webhook-id")?;
-        let timestamp = self.required("webhook-timestamp")?;
-        check_timestamp("webhook-timestamp", timestamp, now)?;
+        let names = self.standard_headers();
+        let items = self.required(names.signature)?.split(' ');
+        let id = self.required(names.id)?;
+        let timestamp = self.required(names.timestamp)?;
+        check_timestamp(names.timestamp, timestamp, now)?;
         let key = StandardKey::parse(secret)?;
         let message = [id.as_bytes(), b".", timestamp.as_bytes(), b".", self.body].concat();
         let signatures = items.filter_map(|item| BASE64.decode(item.strip_prefix(key.prefix())?).ok());
         let is_signed = signatures.take(SIGNATURES_MAX).any(|signature| key.verifies(&message, &signature));
-        is_signed.then_some(()).ok_or(WebhookError::Mismatch(HEADER))
+        is_signed.then_some(()).ok_or(WebhookError::Mismatch(names.signature))
     }
 }
 
@@ -293,6 +319,30 @@ mod tests {
             assert_eq!(standard(scheme, SECRET, "a", &signatures), Ok(()));
             assert!(standard(scheme, SECRET, "b", &signatures).is_err());
         }
+    }
+
+    #[test]
+    fn the_headers_of_svix_are_accepted_but_not_mixed_with_the_standard_ones() {
+        let signature = format!("v1,{}", BASE64.encode(sign("key", "a.1700000000.").0));
+        let signed_id = |headers: &[(&str, &str)]| {
+            let id = WebhookRequest { headers, body: b"" }.standard_id().map(str::to_owned);
+            verify(Verification::Standard, SECRET, headers).map(|()| id)
+        };
+        let svix =
+            [("svix-id", "a"), ("svix-timestamp", "1700000000"), ("svix-signature", signature.as_str())];
+        assert_eq!(signed_id(&svix), Ok(Some("a".to_owned())));
+        assert_eq!(
+            signed_id(&[("svix-id", "b"), svix[1], svix[2]]),
+            Err(WebhookError::Mismatch("svix-signature"))
+        );
+
+        let added = [("webhook-id", "b"), svix[0], svix[1], svix[2]];
+        assert_eq!(signed_id(&added), Err(WebhookError::Header("webhook-signature")));
+        let timestamp = ("webhook-timestamp", "1700000000");
+        assert_eq!(signed_id(&[svix[0], timestamp, svix[2]]), Err(WebhookError::Header("svix-timestamp")));
+        let added =
+            [("svix-id", "b"), ("webhook-id", "a"), timestamp, ("webhook-signature", signature.as_str())];
+        assert_eq!(signed_id(&added), Ok(Some("a".to_owned())));
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl Message {
             Some(Json::Text(text)) if !text.is_empty() => Some(text.clone()),
             _ => None,
         };
-        let usual_id = || header("webhook-id").or_else(|| header("Idempotency-Key"));
+        let usual_id = || request.standard_id().map(str::to_owned).or_else(|| header("Idempotency-Key"));
         let (delivery_id, sender_type) = match verify {
             Verification::Github => (header("X-GitHub-Delivery"), header("X-GitHub-Event")),
             Verification::Gitlab => {
@@ -161,6 +161,15 @@ mod tests {
     use escapement_base::codec::Since;
 
     use super::*;
+
+    #[test]
+    fn the_id_of_svix_identifies_a_delivery() {
+        let request = WebhookRequest { headers: &[("Idempotency-Key", "b"), ("svix-id", "a")], body: b"{}" };
+        for verify in [Verification::Standard, Verification::None] {
+            let message = Message::read(verify, request).expect("valid");
+            assert_eq!(message.delivery_id.as_deref(), Some("a"));
+        }
+    }
 
     #[test]
     fn slacks_credentials_are_dropped_at_any_depth() {
