@@ -272,6 +272,19 @@ def test_an_annotation_can_name_a_type_that_is_defined_later(monkeypatch):
     assert job.definition["parameters"] == {"value": {"type": "integer"}}
 
 
+SOURCE = {"from": "/event/payload/n"}
+
+
+class WithExtra(pydantic.BaseModel):
+    n: str = pydantic.Field("", json_schema_extra=SOURCE)
+
+
+class WithAnnotation(pydantic.BaseModel):
+    n: Annotated[str, SOURCE] = ""
+
+
+def from_in_extra(ctx, value: WithExtra): ...
+def from_in_model(ctx, value: WithAnnotation): ...
 def secret(ctx, value: Login): ...
 def unsupported(ctx, value: complex): ...
 def ambiguous(ctx, value: date | str): ...
@@ -291,6 +304,9 @@ def ambiguous(ctx, value: date | str): ...
         ({"retry": 2, "retry_on": ["timeout"]}, nothing, "exception classes"),
         ({}, unsupported, "parameter value of unsupported"),
         ({}, secret, "masks a secret"),
+        ({"inputs": {"/n": "/event/payload/n"}}, nothing, "inputs do not reach"),
+        ({}, from_in_extra, "whole parameter"),
+        ({}, from_in_model, "whole parameter"),
         ({}, ambiguous, "cannot be distinguished"),
     ],
 )

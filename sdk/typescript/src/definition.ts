@@ -8,7 +8,7 @@ type Definition = Schemas["TaskDefinition"];
 
 /** A task's fields under their API names, and shorthands. Without `cron`, `every` or `trigger`, it runs on timers. */
 export interface TaskOptions<Input = unknown, Output = Input>
-  extends Partial<Omit<Definition, "name" | "action" | "parameters" | "retry">> {
+  extends Partial<Omit<Definition, "name" | "action" | "inputs" | "parameters" | "retry">> {
   /** A cron expression. */
   cron?: string;
   /** The time zone of `cron`. Default: UTC. */
@@ -37,6 +37,10 @@ export function define(
   if (timezone !== undefined && cron === undefined) throw new TypeError(`${name}: timezone needs cron`);
   if ("name" in fields || "action" in fields || labels?.app !== undefined) {
     throw new TypeError(`${name}: name, action and labels.app are set by the app`);
+  }
+  if ("inputs" in fields) {
+    const example = 'z.string().meta({ from: "/event/payload/id" })';
+    throw new TypeError(`${name}: inputs do not reach a handler: declare a parameter with from, such as ${example}`);
   }
   if (typeof retry === "number") requireInteger(`${name}: retry`, retry, 1);
   const policy = typeof retry === "number" ? { max_attempts: retry } : retry;

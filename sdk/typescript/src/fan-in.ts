@@ -65,7 +65,8 @@ function callOf({ task, target, shared }: Callee, reference: string): Schemas["S
 }
 
 function schemaOf(fanIn: string, each: Callee, last: Callee): ParameterSchema {
-  const properties: JsonSchema = { items: { type: "array", items: each.task.parameters.declared?.[each.target], maxItems: ITEMS_MAX } };
+  const { from: _from, ...item } = each.task.parameters.declared?.[each.target] ?? {};
+  const properties: JsonSchema = { items: { type: "array", items: item, maxItems: ITEMS_MAX } };
   for (const { task, shared } of [each, last]) {
     for (const name of shared) {
       const schema = task.parameters.declared?.[name];
@@ -84,8 +85,8 @@ function schemaOf(fanIn: string, each: Callee, last: Callee): ParameterSchema {
       const issues = all.filter((issue) => shared.includes(pathOf(issue)[0] ?? ""));
       if (issues.length > 0) return { issues };
     }
-    for (const [index, item] of values.items.entries()) {
-      const [issue] = await each.task.parameters.issues({ ...pick(values, each.shared), [each.target]: item });
+    for (const [index, value] of values.items.entries()) {
+      const [issue] = await each.task.parameters.issues({ ...pick(values, each.shared), [each.target]: value });
       if (issue) return { issues: [{ message: issue.message, path: ["items", index, ...pathOf(issue).slice(1)] }] };
     }
     return { value: pick(values, Object.keys(properties)) };

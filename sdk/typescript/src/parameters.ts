@@ -1,6 +1,6 @@
 // Converts a Standard Schema into a task's `parameters`, and its values to and from JSON.
 import type { StandardJSONSchemaV1, StandardSchemaV1 } from "@standard-schema/spec";
-import { isObject, pick, resolve, storable, type JsonSchema } from "./schema.js";
+import { isObject, pick, resolve, sourcesIn, storable, type JsonSchema } from "./schema.js";
 import { COMPUTED, zodOptions } from "./zod.js";
 
 /** An object schema that validates values and converts to JSON Schema, such as Zod's `z.object()`. */
@@ -38,17 +38,23 @@ export class TaskParameters {
   #declare({ "~standard": standard }: ParameterSchema): Record<string, JsonSchema> {
     const computed: (() => unknown)[] = [];
     const libraryOptions = standard?.vendor === "zod" ? zodOptions(this.task, computed) : undefined;
-    const root = standard?.jsonSchema?.input({ target: "draft-2020-12", libraryOptions }) ?? {};
+    const target = "draft-2020-12";
+    const root = standard?.jsonSchema?.input({ target, libraryOptions }) ?? {};
     const { type, properties, required } = resolve(root, root);
     if (type !== "object" || !isObject(properties)) {
       const expected = "an object schema with Standard JSON Schema, such as z.object()";
       throw new TypeError(`${this.task}: parameters must be ${expected}`);
     }
+    // Zod describes only one end of a `pipe` in each direction.
+    const output = libraryOptions && standard.jsonSchema.output({ target, libraryOptions: { unrepresentable: "any" } });
+    const pointers = this.#pointers(output ? [root, output] : [root]);
+
     const declared: Record<string, JsonSchema> = {};
     for (const [name, value] of Object.entries(properties)) {
       const property = resolve(value as JsonSchema, root);
-      const sources = pick(property, ["default", "from"]);
-      const isOptional = Object.keys(sources).length === 0 && !(Array.isArray(required) && required.includes(name));
+      const sources = pick(property, ["default"]);
+      if (pointers.has(name)) sources.from = pointers.get(name);
+      const isOptional = !("default" in sources) && !(Array.isArray(required) && required.includes(name));
       const stored = storable(value as JsonSchema, root);
       const compute = computed[Number(property[COMPUTED])];
       if (compute) this.#computed.set(name, compute);
@@ -63,6 +69,19 @@ export class TaskParameters {
       }
     }
     return declared;
+  }
+
+  /** The `from` of each parameter. The cluster reads no other, so any other is refused. */
+  #pointers(roots: JsonSchema[]): Map<string, unknown> {
+    const pointers = new Map<string, unknown>();
+    for (const { from, path } of roots.flatMap((root) => sourcesIn(root, root))) {
+      const place = `${this.task}: ${["parameters", ...path].join(".")}`;
+      const [name = "*"] = path;
+      if (name === "*" || path.length > 1) throw new TypeError(`${place} cannot have from: give it to one whole parameter`);
+      if (pointers.has(name) && pointers.get(name) !== from) throw new TypeError(`${place} has more than one from`);
+      pointers.set(name, from);
+    }
+    return pointers;
   }
 
   /**

@@ -43,6 +43,29 @@ export function resolve(schema: JsonSchema, root: JsonSchema, visited = new Set<
   return isObject(target) ? { ...resolve(target, root, visited), ...own } : own;
 }
 
+/** A `from` in a schema, with the property names on the way to it. `*` stands for any element. */
+export interface Source {
+  from: unknown;
+  path: string[];
+}
+
+/** Finds every `from`, outer ones first. An alternative of a union has the path of the union. */
+export function sourcesIn(value: unknown, root: JsonSchema, path: string[] = [], ancestors = new Set<unknown>()): Source[] {
+  if (!isObject(value)) return [];
+  // Inside a parameter each reference is followed once, because recursive schemas have very many paths.
+  const visited = path.length > 1 ? ancestors : new Set(ancestors);
+  const schema = resolve(value, root, visited);
+  const within = (children: unknown[], ...name: string[]) =>
+    children.flat().flatMap((child) => sourcesIn(child, root, [...path, ...name], visited));
+  const properties = Object.entries(isObject(schema.properties) ? schema.properties : {});
+  return [
+    ...("from" in schema ? [{ from: schema.from, path }] : []),
+    ...within([schema.anyOf, schema.oneOf, schema.allOf]),
+    ...within([schema.items, schema.prefixItems, schema.additionalProperties], "*"),
+    ...properties.flatMap(([name, child]) => within([child], name)),
+  ];
+}
+
 /** Returns as many levels of a parameter's schema as the cluster's limits allow. */
 export function storable(parameter: JsonSchema, root: JsonSchema): JsonSchema {
   let count = 0;

@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { it } from "node:test";
 import { App, unwrap } from "@escapement/sdk";
 import { z } from "zod";
-import { ended, MANUAL, noop, startWorker } from "./harness.js";
+import { ended, MANUAL, noop, startWorker, until } from "./harness.js";
 
 export function declarationTests() {
   it("one schema gives the types and the validation", async () => {
@@ -29,6 +29,46 @@ export function declarationTests() {
     await assert.rejects(app.work({ concurrency: 0 }), /concurrency must be/);
     // @ts-expect-error The option is dryRun.
     await assert.rejects(app.sync({ dry_run: true }), /unknown option: dry_run/);
+  });
+
+  it("from applies wherever it stands in a parameter's chain", async (t) => {
+    const app = new App("sources");
+    const meta = { from: "/event/payload/n" };
+    const text = z.string().meta(meta);
+    const parameters = z.object({
+      nullable: text.nullable().default(null),
+      nullish: text.nullish(),
+      optional: z.string().optional().meta(meta),
+      named: z.string().meta({ ...meta, id: "Named" }).nullish(),
+      piped: z.string().transform(Number).pipe(z.number().meta(meta)).optional(),
+    });
+    const seen: unknown[] = [];
+    app.task("a", { trigger: { type: "event", name: "sources" }, parameters }, (_, values) => void seen.push(values));
+    await app.sync();
+    startWorker(t, app);
+    for (const [index, payload] of [{ n: "7" }, {}].entries()) {
+      await unwrap(app.client.POST("/api/events", { body: { name: "sources", payload } }));
+      await until(() => seen.length > index);
+    }
+    assert.deepEqual(seen, [{ nullable: "7", nullish: "7", optional: "7", named: "7", piped: 7 }, { nullable: null }]);
+  });
+
+  it("a source that would not reach the handler is rejected", () => {
+    const app = new App("unread");
+    const meta = { from: "/event/payload/n" };
+    const n = z.string().meta(meta);
+    const declare = (parameters: z.ZodObject) => () => app.task("a", { parameters }, noop);
+    assert.throws(declare(z.object({ order: z.object({ n }).nullable() })), /parameters.order.n cannot have from/);
+    assert.throws(declare(z.object({ list: z.array(n) })), /parameters.list.\* cannot have from/);
+    assert.throws(declare(z.object({}).meta(meta)), /parameters cannot have from/);
+    assert.throws(declare(z.object({ n: n.or(z.int().meta({ from: "/event/at" })) })), /more than one from/);
+    // @ts-expect-error There is no such option.
+    assert.throws(() => app.task("a", { inputs: { "/n": meta.from } }, noop), /inputs do not reach/);
+
+    // The items of a fan-in replace the source.
+    const each = app.task("each", { parameters: z.object({ n }) }, noop);
+    const last = app.task("last", { parameters: z.object({ all: z.array(z.unknown()) }) }, noop);
+    app.fanIn("both", each, last, { item: "n", results: "all" });
   });
 
   it("the cluster accepts the schemas of common types", async () => {

@@ -230,6 +230,9 @@ class App:
         if unknown := fields.keys() - (models.TaskDefinition.__annotations__.keys() - {"action", "parameters"}):
             hint = ". Each App has one queue: use priority, or another App" if "queue" in unknown else ""
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}{hint}")
+        if "inputs" in fields:
+            example = 'Annotated[str, {"from": "/event/payload/id"}]'
+            raise TypeError(f"inputs do not reach a function's arguments: declare one with from, such as {example}")
         if labels and "app" in labels:
             raise ValueError("labels cannot contain app, which marks the tasks of this app")
         return fields | {"labels": {**(labels or {}), "app": self.name}}

@@ -146,6 +146,9 @@ def _describe(annotation: Any, parents: tuple[type, ...]) -> Parameter:
             lambda entries: {key_type(key): decode(value) for key, value in entries.items()},
         )
     if is_pydantic_model(origin):
+        if _has_source(origin, set()):
+            example = f'Annotated[{origin.__name__}, {{"from": "/event/payload"}}]'
+            raise TypeError(f"from applies only to a whole parameter, as in {example}")
         schema = origin.model_json_schema(by_alias=False, mode="serialization")
         return Parameter(
             _shape(schema, schema.get("$defs", {})),
@@ -158,6 +161,19 @@ def _describe(annotation: Any, parents: tuple[type, ...]) -> Parameter:
     if underlying := getattr(annotation, "__supertype__", None) or getattr(annotation, "__value__", None):
         return _describe(underlying, parents)
     raise TypeError(f"the type {annotation!r} is not supported")
+
+
+def _has_source(annotation: Any, models: set[type]) -> bool:
+    """Whether a model has a `from` at any depth, which its shape would omit. `models` have been searched."""
+    if isinstance(annotation, dict):
+        return "from" in annotation
+    parts = [*get_args(annotation), getattr(annotation, "json_schema_extra", None)]
+    if is_pydantic_model(annotation) and annotation not in models:
+        models.add(annotation)
+        parts.append(annotation.model_config.get("json_schema_extra"))
+        for field in annotation.model_fields.values():
+            parts += [field, field.annotation, *field.metadata]
+    return any(_has_source(part, models) for part in parts if part is not None)
 
 
 def _tuple(members: list[Parameter]) -> Parameter:
