@@ -33,6 +33,8 @@ struct HostTask {
     open: BTreeMap<ExecutionId, (ExecutionId, Arc<str>)>,
     /// Those of them that are held.
     exempt: BTreeSet<ExecutionId>,
+    /// The runs that catch up an occurrence, and so skip no host for an overlap.
+    catch_ups: BTreeSet<ExecutionId>,
 }
 
 impl HostTask {
@@ -64,9 +66,15 @@ impl HostTask {
                 let host = binding.as_ref()?.host.clone()?;
                 self.runs.entry(*run).or_default().insert(host.clone());
                 let is_overlap = matches!(reason, SkipReason::Overlap | SkipReason::OverlapQueueFull);
-                (is_overlap && !self.is_busy(&host)).then(|| format!("run {run} skips {host}, which is idle"))
+                let may_skip = self.is_busy(&host) && !self.catch_ups.contains(run);
+                (is_overlap && !may_skip)
+                    .then(|| format!("run {run} skips {host}, which is idle or must be awaited"))
             }
-            Event::TaskScheduled { execution, .. } | Event::TaskReopened { execution, .. } => {
+            Event::TaskScheduled { execution, binding, .. }
+            | Event::TaskReopened { execution, binding, .. } => {
+                if binding.as_ref().is_some_and(|it| it.options.is_catch_up) {
+                    self.catch_ups.insert(*execution);
+                }
                 self.runs.insert(*execution, BTreeSet::new());
                 matches!(event, Event::TaskScheduled { held: true, .. })
                     .then(|| format!("run {execution} is held as a whole"))
@@ -186,11 +194,11 @@ pub(crate) fn violations(evidence: &Evidence) -> Vec<Violation> {
                 let definition = definition.open_definition().ok();
                 let exclusive =
                     definition.filter(|it| has_independent_hosts(it) && it.overlap != Overlap::Allow);
-                let (runs, open, exempt) = Default::default();
+                let (runs, open, exempt, catch_ups) = Default::default();
                 tasks.extend(
                     exclusive
                         .and_then(|it| it.hosts)
-                        .map(|it| (*task, HostTask { hosts: *it, runs, open, exempt })),
+                        .map(|it| (*task, HostTask { hosts: *it, runs, open, exempt, catch_ups })),
                 );
             }
             Event::Agent(AgentEvent::Joined { name, labels, .. }, _) => {

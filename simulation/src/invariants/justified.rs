@@ -93,6 +93,9 @@ impl ReasonChecker {
         let tenant = record.header.tenant;
         let now = record.header.at;
         let counted = |occurrence| counted_rivals(models, tenant, task, occurrence, is_override);
+        let catches_up = |occurrence, due| {
+            models.has_catch_up_turns() && waits_as_catch_up(id, task, occurrence, due, now)
+        };
         match &record.event {
             event if event.lent().is_some() => Ok(()),
             Event::TaskScheduled { execution, held: false, .. }
@@ -110,6 +113,12 @@ impl ReasonChecker {
                     Occurrence::Moved(_) => deferred_age(task, *scheduled_at, Span::ZERO),
                     _ => None,
                 };
+                // A request can also run an occurrence early, as a moved one.
+                if is_of_schedule(*occurrence) && record.header.actor.is_empty() {
+                    ensure(options.is_catch_up == catches_up(*occurrence, *scheduled_at), || {
+                        format!("has is_catch_up = {} for {scheduled_at}", options.is_catch_up)
+                    })?;
+                }
                 ensure(deferred_for.is_none_or(|age| !gives_up(task, *scheduled_at, age)), || {
                     format!(
                         "runs {scheduled_at}, which a pause deferred for {deferred_for:?}: {:?}",
@@ -127,6 +136,7 @@ impl ReasonChecker {
                 ensure(!is_overlap || !models.origins.is_backfill_step(*occurrence), || {
                     "drops a step of a backfill".into()
                 })?;
+                ensure(!is_overlap || !catches_up(*occurrence, *scheduled_at), || "drops a catch-up".into())?;
                 self.check_skip(task, &counted(*occurrence), *occurrence, *scheduled_at, reason, now)
             }
             Event::TaskMissed { first, last, next, .. } => {
@@ -311,6 +321,10 @@ fn check_hold(
             format!("has held = {held} for a job with a key")
         });
     }
+    if options.is_catch_up && is_of_schedule(occurrence) && has_independent_hosts(&task.definition) {
+        // It waits on each host, which the invariant *independent* judges.
+        return Ok(());
+    }
     let is_backfilled_load = options.is_exclusive && matches!(occurrence, Occurrence::Backfill { .. });
     let is_serial = models.has_backfill_turns() && task.is_of_serial_backfill(occurrence);
     if options.is_catch_up
@@ -357,6 +371,10 @@ fn check_cancel_cause(task: &TaskModel, cause: CancelCause) -> Result<(), String
     })
 }
 
+fn is_of_schedule(occurrence: Occurrence) -> bool {
+    matches!(occurrence, Occurrence::Scheduled(_) | Occurrence::Moved(_))
+}
+
 /// The jitter of an occurrence of a task.
 fn jitter_of_task(id: TaskId, task: &TaskModel, instant: Timestamp) -> Span {
     jitter_of(id, instant, task.rules.jitter)
@@ -367,6 +385,24 @@ fn jitter_of_task(id: TaskId, task: &TaskModel, instant: Timestamp) -> Span {
 fn deferred_age(task: &TaskModel, due: Timestamp, own_jitter: Span) -> Option<Span> {
     let longest = if own_jitter == Span::ZERO { Span::ZERO } else { task.rules.jitter };
     (due.plus(own_jitter) <= task.resumed_at).then(|| task.resumed_at.since(due.plus(longest)))
+}
+
+/// Whether an occurrence that its task could skip for an overlap was missed first, and so must wait instead.
+fn waits_as_catch_up(
+    id: TaskId,
+    task: &TaskModel,
+    occurrence: Occurrence,
+    due: Timestamp,
+    now: Timestamp,
+) -> bool {
+    let (own_jitter, longest_jitter) = match occurrence {
+        Occurrence::Scheduled(_) => (jitter_of_task(id, task, due), task.rules.jitter),
+        Occurrence::Moved(_) => (Span::ZERO, Span::ZERO),
+        _ => return false,
+    };
+    let is_late = now.since(due.plus(longest_jitter)) > task.rules.misfire.grace.max(Span::seconds(1));
+    matches!(task.rules.overlap, Overlap::Skip | Overlap::QueueOne)
+        && (is_late || deferred_age(task, due, own_jitter).is_some())
 }
 
 /// Whether an occurrence that a pause deferred is dropped on resume.

@@ -196,6 +196,10 @@ impl TaskModels {
         Capability::RetryRules.is_in(self.format)
     }
 
+    pub(super) fn has_catch_up_turns(&self) -> bool {
+        Capability::CatchUpTurns.is_in(self.format)
+    }
+
     pub(super) fn has_backfill_turns(&self) -> bool {
         Capability::BackfillTurns.is_in(self.format)
     }

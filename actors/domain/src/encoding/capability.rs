@@ -156,6 +156,8 @@ capabilities! {
     RunRoles = 26,
     /// The runs of a backfill take turns with the other executions of their task.
     BackfillTurns = 26,
+    /// An occurrence that the misfire policy catches up waits for its turn, instead of being skipped for an overlap.
+    CatchUpTurns = 26,
     /// An operator can skip a step, and a run fails if it keeps a skip whose cause is gone.
     StepSkips = 26,
     /// A bulk operation can tell running workflows from those whose open steps all wait.

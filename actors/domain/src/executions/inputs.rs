@@ -74,7 +74,8 @@ pub struct StartOptions {
     pub delay: Option<Span>,
     /// The priority with which it was started, instead of its task's.
     pub priority: Option<u8>,
-    /// Whether `undo` started it. Unlike other instants of backfills, it takes turns with its task's executions.
+    /// Whether it takes turns as a catch-up: an instant of a backfill that `undo` started, or an occurrence that the misfire
+    /// policy started in a task that skips overlaps.
     pub is_catch_up: bool,
     /// Why it may run despite enforced calendars. It is set after the execution has opened.
     pub override_reason: Option<Arc<str>>,

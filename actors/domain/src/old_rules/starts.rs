@@ -177,7 +177,9 @@ impl ApplyContext<'_> {
 
     /// The task with the policy that decides about its next run as a whole: the run starts if any host can take part.
     pub(super) fn old_with_host_overlap<'t>(&self, task: &'t Task) -> Cow<'t, Task> {
-        let Some(overlap) = self.overlap_of_run(task, None) else { return Cow::Borrowed(task) };
+        let Some(overlap) = self.overlap_of_run(task, task.rules.overlap, None) else {
+            return Cow::Borrowed(task);
+        };
         let mut task = task.clone();
         Arc::make_mut(&mut task.rules).overlap = overlap;
         Cow::Owned(task)

@@ -10,6 +10,10 @@ use escapement_schedule::jitter_of;
 use super::definition::{Misfire, MisfirePolicy};
 use super::scheduling_rules::Timing;
 use super::state::Task;
+use crate::executions::state::Occurrence;
+
+/// Every fire is a little late, so a shorter `grace` would make all occurrences catch-ups.
+const CATCH_UP_LATENESS_MIN: Span = Span::seconds(1);
 
 /// Whether a due instant runs, whether on time, late or as a catch-up. `next_allowed` is the first following
 /// instant that would run.
@@ -30,6 +34,15 @@ pub(super) fn runs(task: &Task, due: Timestamp, next_allowed: Option<Timestamp>,
 pub(super) fn moved_runs(task: &Task, to: Timestamp, now: Timestamp) -> bool {
     let missed = Missed { due: to, jitter: Span::ZERO, due_in_pause: to <= task.activity.resumed_at };
     missed.runs(task, true, now)
+}
+
+/// Whether an occurrence that runs was missed first: it was due during a pause, or its grace has passed.
+pub(crate) fn was_missed(task: &Task, occurrence: Occurrence, due: Timestamp, now: Timestamp) -> bool {
+    let (due_in_pause, late) = match occurrence {
+        Occurrence::Moved(_) => (due <= task.activity.resumed_at, now.since(due)),
+        _ => (was_due_in_pause(task, due), task.rules.lateness(due, now)),
+    };
+    due_in_pause || late > task.rules.misfire.grace.max(CATCH_UP_LATENESS_MIN)
 }
 
 /// Whether every instant of a range that ends with `last` is missed and not caught up.

@@ -24,6 +24,7 @@ use super::scheduling_rules::Timing;
 use super::state::{Phase, Task};
 use crate::messages::command::{Due, Replanned, SkippedRange, SkippedRangeCause};
 
+pub(crate) use super::misfire::was_missed;
 pub use super::misfire::{is_catch_up, may_still_fire};
 
 /// The maximum number of instants checked in a search for one that the calendars allow.

@@ -62,7 +62,11 @@ fn case_of(models: &TaskModels, record: &Record) -> Option<Case> {
     Some(match &record.event {
         Event::TaskScheduled { occurrence: Occurrence::Called { .. }, held: true, .. } => Case::WaitingCall,
         Event::TaskScheduled { occurrence: Occurrence::Timer { .. }, .. } => Case::Timer,
-        Event::TaskScheduled { binding: Some(binding), .. } if binding.options.is_catch_up => Case::CatchUp,
+        Event::TaskScheduled { occurrence: Occurrence::Backfill { .. }, binding: Some(binding), .. }
+            if binding.options.is_catch_up =>
+        {
+            Case::CatchUp
+        }
         Event::TaskScheduled { .. } if task.is_held => Case::StartUnderHold,
         Event::TaskScheduled { .. } if is_frozen => Case::StartInWindow,
         Event::TaskStarted { execution, .. } if is_frozen && !task.open.get(execution)?.has_begun() => {

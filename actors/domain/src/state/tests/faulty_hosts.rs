@@ -298,6 +298,20 @@ fn a_silent_host_holds_up_no_other_under_any_overlap_policy() {
 }
 
 #[test]
+fn a_catch_up_waits_on_each_busy_host() {
+    let mut world = World::with_instances("a b", &on(each()));
+    let scheduled = Definition { trigger: definition().trigger, overlap: Overlap::Skip, ..on(each()) };
+    let task = world.create(2, &scheduled, Some(2_000_000));
+    world.now = 2_000_000;
+    world.fire(task, 2_000_000, Some(3_000_000));
+
+    world.now = 3_120_000;
+    assert_eq!(world.fire(task, 3_000_000, Some(4_000_000)), (1, 0, 0));
+    let held = world.open().iter().filter(|open| open.stage == Stage::Held && open.id.is_step()).count();
+    assert_eq!((held, world.recorded("TaskSkipped")), (2, 0));
+}
+
+#[test]
 fn an_occurrence_is_skipped_as_a_whole_while_all_hosts_are_busy_and_an_administrator_can_end_them() {
     let mut world = World::with_instances("a b", &Definition { overlap: Overlap::Skip, ..on(each()) });
     let run = world.run_patch();

@@ -47,6 +47,41 @@ fn overlap_allow_runs_side_by_side() {
 }
 
 #[test]
+fn a_catch_up_waits_for_its_turn_from_format_26_and_a_late_occurrence_does_not() {
+    const HOUR: i64 = 3_600_000;
+    for (format, grace, late, waits) in [
+        (26, 60_000, 60_001, true),
+        (26, 60_000, 60_000, false),
+        (26, 0, 5, false),
+        (25, 60_000, 60_001, false),
+    ] {
+        for (overlap, ahead) in [(Overlap::Skip, 1), (Overlap::QueueOne, 2)] {
+            let mut world = in_format(format, || World::with_worker(8));
+            let misfire = Misfire { grace: Span(grace), ..Misfire::default() };
+            let task = world.create(1, &Definition { overlap, misfire, ..definition() }, Some(HOUR));
+            for hour in 1..=ahead {
+                world.now = hour * HOUR;
+                assert_eq!(world.fire(task, hour * HOUR, Some((hour + 1) * HOUR)), (1, 0, 0));
+            }
+
+            let due = (ahead + 1) * HOUR;
+            world.now = due + late;
+            let settled = world.fire(task, due, Some(due + HOUR));
+            assert_eq!(settled, if waits { (1, 0, 0) } else { (0, 1, 0) }, "{format} {overlap:?} {late}");
+            world.now = due + HOUR;
+            assert_eq!(world.fire(task, due + HOUR, Some(due + 2 * HOUR)), (0, 1, 0), "the next is on time");
+
+            for hour in 1..=ahead + i64::from(waits) {
+                let running = Vec::from_iter(world.open().into_iter().filter(|open| open.grant().is_some()));
+                assert_eq!(Vec::from_iter(running.iter().map(|open| open.scheduled_at.0)), [hour * HOUR]);
+                world.report(running[0].id, AttemptOutcome::Succeeded(None)).expect("accepted");
+            }
+            assert!(world.open().is_empty());
+        }
+    }
+}
+
+#[test]
 fn a_held_execution_is_released_when_the_earlier_one_ends() {
     let mut world = World::with_worker(8);
     let task = world.create(1, &Definition { overlap: Overlap::QueueAll, ..definition() }, Some(1_000_100));

@@ -39,10 +39,15 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// The policy that decides about a task's next run as a whole, if it differs from its own. `only` narrows its hosts.
-    pub(crate) fn overlap_of_run(&self, task: &Task, only: Option<&BTreeSet<Arc<str>>>) -> Option<Overlap> {
+    /// The policy that decides about a task's next run as a whole, if it differs from `policy`. `only` narrows its hosts.
+    pub(crate) fn overlap_of_run(
+        &self,
+        task: &Task,
+        policy: Overlap,
+        only: Option<&BTreeSet<Arc<str>>>,
+    ) -> Option<Overlap> {
         let applies = task.rules.is_workflow()
-            && task.rules.overlap != Overlap::Allow
+            && policy != Overlap::Allow
             && self.replica.supports(Capability::AgentInstances)
             && (1..OPEN_EXECUTIONS_PER_TASK_MAX).contains(&task.activity.open.len())
             && !Bug::HostBlocksOthers.is_planted();
@@ -56,10 +61,10 @@ impl ApplyContext<'_> {
         let plan = known.map_or_else(|| Arc::new(Plan::of_sealed(&task.definition)), |run| run.plan.clone());
         let Some(step) = independent_step(&plan) else {
             let is_stalled = |run: &Execution| self.replica.is_stalled(run.id, self.at);
-            let is_held = task.rules.overlap == Overlap::Skip && self.runs_of(task).all(is_stalled);
+            let is_held = policy == Overlap::Skip && self.runs_of(task).all(is_stalled);
             return is_held.then_some(Overlap::QueueOne);
         };
-        let ahead_max = match task.rules.overlap {
+        let ahead_max = match policy {
             Overlap::Skip => 0,
             Overlap::QueueOne => 1,
             Overlap::QueueAll | Overlap::CancelRunning | Overlap::Allow => return Some(Overlap::Allow),

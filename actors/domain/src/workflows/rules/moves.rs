@@ -168,9 +168,10 @@ impl Decider<'_, '_> {
             self.host(step, item).map(|host| self.context.rivals_on_host(self.whole, &self.run.plan, &host));
         let rivals = rivals.unwrap_or_default();
         let skipped = |reason| vec![self.skipped(step, Some(item), reason)];
-        // A retry or a backfill waits for its turn, whatever the policy is.
-        let always_waits =
-            self.whole.attempts > 1 || matches!(self.whole.occurrence, Occurrence::Backfill { .. });
+        // A retry, a backfill or a catch-up waits for its turn, whatever the policy is.
+        let always_waits = self.whole.attempts > 1
+            || self.whole.options().is_catch_up
+            || matches!(self.whole.occurrence, Occurrence::Backfill { .. });
         match if always_waits { Overlap::QueueAll } else { self.whole.rules.overlap } {
             Overlap::Skip if !rivals.is_empty() => skipped(SkipReason::Overlap),
             Overlap::QueueOne if rivals.iter().any(|rival| rival.stage == Stage::Held) => {

@@ -24,6 +24,7 @@ use crate::state::apply::ApplyContext;
 use crate::state::assertions::Asserted as _;
 use crate::tasks::decide::{self as task_rules, OpenExecutions};
 use crate::tasks::definition::Overlap;
+use crate::tasks::plan::was_missed;
 use crate::tasks::state::{Phase, Task};
 
 impl ApplyContext<'_> {
@@ -45,7 +46,7 @@ impl ApplyContext<'_> {
             return events;
         };
         let source = StartSource::Schedule;
-        let start = Start {
+        let mut start = Start {
             source,
             occurrence,
             execution,
@@ -54,6 +55,14 @@ impl ApplyContext<'_> {
             next_after_run,
             next_after_skip,
         };
+
+        // After an outage, an execution can be open only because its end is not recorded yet. It has not done this one's work.
+        if matches!(task.rules.overlap, Overlap::Skip | Overlap::QueueOne)
+            && self.replica.supports(Capability::CatchUpTurns)
+            && was_missed(task, occurrence, scheduled_at, self.at)
+        {
+            start.binding_mut().options.change(|options| options.is_catch_up = true);
+        }
         self.decide_start(task, start).into_events()
     }
 

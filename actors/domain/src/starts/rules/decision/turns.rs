@@ -107,8 +107,11 @@ impl ApplyContext<'_> {
         let has_exempt = self.rivals(task).any(|other| is_exempt(&other));
         let counted = || self.rivals(task).filter(|other| !is_exempt(other));
 
-        let by_host = if has_exempt { None } else { self.overlap_of_run(task, options.hosts.as_deref()) };
-        match by_host.unwrap_or(task.rules.overlap) {
+        let is_catch_up = start.source == StartSource::Schedule && options.is_catch_up;
+        let policy = if is_catch_up { Overlap::QueueAll } else { task.rules.overlap };
+        let by_host =
+            if has_exempt { None } else { self.overlap_of_run(task, policy, options.hosts.as_deref()) };
+        match by_host.unwrap_or(policy) {
             Overlap::Allow => Ok(false),
             Overlap::Skip if counted().next().is_some() => Err(SkipReason::Overlap),
             Overlap::QueueOne if counted().any(|other| other.stage == Stage::Held) => {
