@@ -294,6 +294,11 @@ impl Fold<'_> {
         let Ok(definition) = definition.open_definition() else { return false };
 
         self.unlink(task);
+        let is_rescheduled = created_at.is_none()
+            && rules.timing == Timing::Recurring
+            && self.task(task).trigger.as_ref() != Some(&definition.trigger);
+        let displaced = if is_rescheduled { self.reader().first_of_its_date(task) } else { None };
+
         let now = self.at;
         let created_at = created_at.or_else(|| self.rows.take_created(self.source, task));
         let row = self.task(task);
@@ -310,6 +315,9 @@ impl Fold<'_> {
             self.task(*predecessor).successors.insert(task);
         }
         self.pass_on_zone(task);
+        if let Some(displaced) = displaced {
+            self.miss_displaced(task, &displaced, definition.start_at);
+        }
         true
     }
 

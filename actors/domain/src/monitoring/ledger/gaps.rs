@@ -139,6 +139,16 @@ impl Reader<'_> {
         row.paused_at(at).filter(|_| at <= self.now).unwrap_or(EntryOutcome::Awaited)
     }
 
+    /// A task's next occurrence, if it is to run and its date has had no other.
+    pub(super) fn first_of_its_date(&self, task: TaskId) -> Option<Entry> {
+        let row = self.row(task).filter(|row| row.monitor.is_none())?;
+        let next = row.next.filter(|next| !row.moved.contains_key(next))?;
+        let (entry, _) = self.unsettled(task, &row, next..=next).pop()?;
+
+        let earlier = self.stored_days(task, &row, &(entry.day..=entry.day));
+        (entry.outcome == EntryOutcome::Awaited && earlier.days().is_empty()).then_some(entry)
+    }
+
     /// Whether a task had another occurrence after `at`, by the time `until`.
     pub(super) fn was_followed(&self, task: TaskId, at: Timestamp, until: Timestamp) -> bool {
         self.ancestors(task).into_iter().chain([task]).filter_map(|id| Some((id, self.row(id)?))).any(
@@ -184,6 +194,32 @@ impl Fold<'_> {
     pub(super) fn settle(&mut self, task: TaskId, stretches: &[Stretch]) {
         stretches.iter().for_each(|stretch| self.put_stretch(task, stretch));
         self.pass_on(task, stretches, Reach::Unstarted);
+    }
+
+    /// Records the last instant of a date as missing, if a new schedule has moved all of them into the past. `displaced` is
+    /// the occurrence that the old schedule had on that date.
+    pub(super) fn miss_displaced(&mut self, task: TaskId, displaced: &Entry, start_at: Option<Timestamp>) {
+        let mut row = self.task(task).clone();
+        let Some(next) = row.next.filter(|next| row.day_of(task, *next) > displaced.day) else { return };
+
+        // Zones differ from UTC by less than a day.
+        let bounds = row.created_at.map(|at| at.plus(Span(1))).into_iter().chain(start_at);
+        let from = bounds.fold(Day(displaced.day.0 - 1).start(), Timestamp::max);
+        let outcome = row.paused_at(displaced.at).unwrap_or(EntryOutcome::NotRun(Cause::Misfire));
+
+        // The copy lists the new schedule's instants as if it had applied all day.
+        row.next = Some(from);
+        row.lent_from = None;
+        row.pauses.clear();
+        let passed = self.reader().unsettled(task, &row, from..=self.at).into_iter().map(|(entry, _)| entry);
+        let due = passed.filter(|entry| entry.day == displaced.day && entry.outcome == EntryOutcome::Awaited);
+
+        // A schedule that only pauses for midnight loses no work.
+        if let Some(last) = due.max_by_key(|entry| entry.at)
+            && next.since(last.at) >= Span::hours(1)
+        {
+            self.settle(task, &[(Entry { outcome, ..last }, 1)]);
+        }
     }
 
     /// Records a range of `count` instants that did not fire.

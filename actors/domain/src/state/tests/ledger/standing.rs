@@ -115,3 +115,39 @@ fn resolving_the_newest_night_of_an_automatic_pause_leaves_the_earlier_ones_open
     world.resolve_day(task, 3);
     assert_eq!(world.open_days(task), [1, 2]);
 }
+
+fn daily_at(hour: i64) -> Definition {
+    let trigger = Trigger::Interval { every: Span::hours(24), anchor: Some(Timestamp(hour * HOUR)) };
+    Definition { trigger, ..daily() }
+}
+
+#[test]
+fn a_date_that_a_new_schedule_moves_into_the_past_is_missing_until_it_is_backfilled() {
+    let mut world = World::with_worker(8);
+    let task = world.create(1, &daily_at(23), Some(DAY + 23 * HOUR));
+    world.now = DAY + 15 * HOUR;
+    world.redefine(task, &daily(), 2 * DAY);
+    assert!(world.open().is_empty(), "it does not start by itself");
+    assert_eq!((world.verdicts(task), world.open_days(task)), ("missing".into(), vec![1]));
+
+    world.backfill_day(task, 1);
+    world.complete_open(task);
+    assert_eq!((world.verdicts(task), world.open_days(task)), ("done".into(), vec![]));
+}
+
+#[test]
+fn a_new_schedule_misses_no_date_that_has_run_or_can_still_run_or_is_paused() {
+    let mut world = World::with_worker(8);
+    let [ran, coming, paused] = [(1, 0), (2, 23), (3, 23)]
+        .map(|(id, hour)| world.create(id, &daily_at(hour), Some(DAY + hour * HOUR)));
+    world.reach_day(1, &[ran]);
+    world.complete_open(ran);
+    world.pause_for(paused, "repairs");
+
+    world.now = DAY + 15 * HOUR;
+    world.redefine(ran, &daily_at(23), DAY + 23 * HOUR);
+    world.redefine(ran, &daily_at(1), 2 * DAY + HOUR);
+    world.redefine(coming, &daily_at(16), DAY + 16 * HOUR);
+    world.redefine(paused, &daily_at(1), 2 * DAY + HOUR);
+    assert_eq!([ran, coming, paused].map(|task| world.verdicts(task)), ["done", "pending", "excused"]);
+}
