@@ -22,6 +22,7 @@ fn parse(text: &str) -> Node<'_> {
 pub(super) fn check_task(text: &str) -> Result<ValidatedTask, Vec<ValidationError>> {
     let context = ValidationContext {
         own_name: None,
+        format: escapement_base::codec::VERSION,
         now: Timestamp(1_772_366_400_000),
         purpose: Purpose::Create,
         programs: &ProgramsOffered::Unknown,

@@ -120,6 +120,7 @@ pub(super) fn document(input: &[u8]) -> bool {
     let Ok(node) = escapement_formats::json::parse(input) else { return false };
     let context = ValidationContext {
         own_name: None,
+        format: escapement_base::codec::VERSION,
         now: NOW,
         purpose: Purpose::Create,
         programs: &ProgramsOffered::Unknown,

@@ -295,6 +295,7 @@ pub(crate) fn definition(task: &Value) -> Definition {
     let text = task.to_string();
     let context = ValidationContext {
         own_name: None,
+        format: escapement_base::codec::VERSION,
         now: Timestamp(now_ms()),
         purpose: Purpose::Create,
         programs: &ProgramsOffered::Any,

@@ -55,6 +55,7 @@ fn minimal(name: &str) -> Value {
 fn with_defaults(task: &Value) -> Value {
     let context = ValidationContext {
         own_name: None,
+        format: escapement_base::codec::VERSION,
         now: Timestamp::parse("2026-01-01T00:00:00Z").expect("a timestamp"),
         purpose: Purpose::Create,
         programs: &ProgramsOffered::Any,

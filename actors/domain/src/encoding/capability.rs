@@ -188,6 +188,8 @@ capabilities! {
     Invitations = 26,
     /// A resume can skip the occurrences of its pause.
     SkippingResumes = 26,
+    /// A task can have built-in steps, a `delivery` for each step, and the other fields that were added with them.
+    BuiltInSteps = 26,
     /// A run receives events while it is queued, and a wait does not time out before they were matched.
     QueuedWaits = 26,
 }

@@ -258,3 +258,30 @@ async fn many_names_find_the_existing_tasks_of_the_tenant_alone() {
     api.create(manual("t9")).await;
     assert_eq!(apply(&api, json!(tasks)).await.problem(422, "invalid"), ["/tasks/9/name"]);
 }
+
+#[actix_web::test]
+async fn a_dry_run_refuses_what_the_format_cannot_store() {
+    let api = Api::in_format(25);
+    let tasks = json!({ "tasks": [manual("a"), with(manual("b"), json!({ "keep_artifacts": "7d" }))] });
+    for path in [DRY, APPLY] {
+        let pointers = api.post(path, &tasks).await.problem(422, "invalid");
+        assert!(pointers.iter().any(|pointer| pointer == "/tasks/1/keep_artifacts"), "{pointers:?}");
+    }
+
+    let settings = json!({ "settings": [{ "kind": "pool", "name": "a", "labels": { "team": "maps" } }] });
+    let plan = api.post("/api/scheduled-tasks/plan", &settings).await;
+    assert_eq!(plan.problem(422, "invalid"), ["/settings/0/labels"]);
+}
+
+#[actix_web::test]
+async fn the_order_of_keys_in_a_schema_changes_no_task() {
+    let api = Api::start();
+    let task = with(manual("a"), json!({ "parameters": { "rows": "SCHEMA" } })).to_string();
+    for schema in [r#"{"type":"array","items":{}}"#, r#"{"items":{},"type":"array"}"#] {
+        let request = ApiRequest::of(Method::PUT, "/api/scheduled-tasks/by-name/a");
+        let body = task.replace(r#""SCHEMA""#, schema).into_bytes();
+        let reply = api.send_as_admin(request.header("Content-Type", "application/json").bytes(body)).await;
+        assert!(reply.status < 300, "{}", reply.text);
+        assert_eq!(named(&api, "a").await["version"], 1);
+    }
+}

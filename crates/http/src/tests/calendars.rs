@@ -26,7 +26,7 @@ async fn a_calendar_is_created_replaced_read_and_deleted() {
     let expected = json!({
         "name": "nights.1", "description": "nights", "mode": "only", "timezone": "Europe/Berlin",
         "days": ["12-31/01-01"], "windows": ["Sat 22:00-Sun 04:00 Europe/Paris", "22:00-00:00"],
-        "enforce": false, "labels": {}, "version": 1, "updated_at": NOW.to_string(), "tasks": 0
+        "enforce": false, "version": 1, "updated_at": NOW.to_string(), "tasks": 0
     });
     assert_eq!(made, expected);
     assert_eq!(api.get("/api/calendars/nights.1/").await.expect(200), expected);
@@ -163,4 +163,11 @@ async fn a_repeated_key_returns_the_original_response() {
     assert_eq!(keyed(&christmas()).await.expect(201)["version"], 1);
     assert_eq!(keyed(&christmas()).await.expect(200)["version"], 1);
     keyed(&json!({ "days": ["01-01"] })).await.problem(422, "idempotency_key_reused");
+}
+
+#[actix_web::test]
+async fn format_25_stores_days_without_their_names() {
+    let api = Api::in_format(25);
+    let reply = put(&api, "holidays", &json!({ "days": ["12-25 (Christmas Day)"] })).await;
+    assert_eq!(reply.expect(201)["days"], json!(["12-25"]));
 }

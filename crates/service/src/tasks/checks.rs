@@ -2,9 +2,12 @@
 
 use std::borrow::{Borrow, Cow};
 
+use escapement_base::codec;
 use escapement_base::collecting::CollectTree as _;
 use escapement_base::identifier::TaskId;
 use escapement_boxed::boxed;
+use escapement_domain::encoding::capability::is_served;
+use escapement_domain::state::ClusterState;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::scheduling_rules::Timing;
 use escapement_domain::tasks::state::Task;
@@ -172,9 +175,13 @@ impl<'a> TaskService<'a> {
         let tenant = caller.tenant().to_owned();
         let manages_cluster = caller.may(Permission::ManageCluster).is_ok();
         let audits = caller.may(Permission::Audit).is_ok();
+        // A new cluster is about to adopt its first format, and the log waits for that.
+        let adopted = self.deps.replica.read(ClusterState::format);
+        let format = if is_served(adopted) { adopted } else { codec::VERSION };
         move |node| {
             let context = ValidationContext {
                 own_name: None,
+                format,
                 now,
                 purpose,
                 programs: &programs,
@@ -307,6 +314,7 @@ impl<'a> TaskService<'a> {
             refuse_masks(&checked.definition, Some(&present), node, pointer).map_err(invalid)?;
         }
         keep_stored_utc(&mut checked.definition, &present);
+        keep_stored_schemas(&mut checked.definition, &present);
         self.update_authors(original, &task.owner, &present, &mut checked.definition);
         self.authorize_replacement(caller, &task.owner, &present, &mut checked.definition, pointer).map_err(
             |mut errors| {
@@ -335,6 +343,19 @@ impl<'a> TaskService<'a> {
         let mut faults = self.refused_steps(&caller, StepUse::Save, owner, definition, pointer);
         faults.extend(self.check_offline(&caller, definition, pointer).err().unwrap_or_default());
         if faults.is_empty() { Ok(()) } else { Err(ServiceError::Invalid { faults }) }
+    }
+}
+
+/// A client may send the keys of a parameter's schema in any order, which must not change the task.
+fn keep_stored_schemas(definition: &mut Definition, present: &Definition) {
+    let parsed = |schema: &str| serde_json::from_str::<serde_json::Value>(schema).ok();
+    for (name, parameter) in &mut definition.parameters {
+        if let Some(stored) = present.parameters.get(name)
+            && stored.schema != parameter.schema
+            && parsed(&stored.schema).is_some_and(|schema| Some(schema) == parsed(&parameter.schema))
+        {
+            parameter.schema.clone_from(&stored.schema);
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use escapement_domain::encoding::capability::Capability;
 use escapement_domain::placement::ConcurrencyLimit;
 use escapement_formats::json::{Field, ValidationErrors, request_body};
 use escapement_security::Permission;
@@ -81,6 +82,14 @@ impl TaskService<'_> {
         let wanted = labels.as_ref().map(label_list);
         let what = format!("the {kind} `{name}`");
         let labels = caller.labels_for_setting(permission, &what, stored.as_deref(), wanted.as_deref())?;
+        if !labels.is_empty() && !self.deps.replica.supports(Capability::LabelledSettings) {
+            let detail = format!(
+                "labels on a {kind} need format {}; upgrade all nodes, and remove `storage.format`",
+                Capability::LabelledSettings.since()
+            );
+            return Err(ServiceError::invalid("/labels", detail));
+        }
+
         let faults = self.quiet_hours_errors(tenant, &labels, calendars);
         if faults.is_empty() { Ok(()) } else { Err(ServiceError::Invalid { faults }) }
     }

@@ -148,6 +148,7 @@ fn check_offline(
     let is_trusted = purpose != Purpose::Create;
     let context = ValidationContext {
         own_name: None,
+        format: escapement_base::codec::VERSION,
         now,
         purpose,
         programs: &ProgramsOffered::Unknown,

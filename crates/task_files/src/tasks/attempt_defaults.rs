@@ -3,10 +3,11 @@
 //! A program gets six hours, and is repeated after a loss only if it has `retry`. A workflow takes the defaults of its
 //! programs, and each step with other defaults gets them as its own fields.
 //!
-//! Invariant: [`fill`] restores exactly the values that [`omit`] removes.
+//! Invariant: [`fill`] restores exactly the values that [`omit`] removes, in each format that can store them.
 
 use escapement_base::enum_names::EnumNames as _;
 use escapement_base::timestamp::Span;
+use escapement_domain::encoding::capability::Capability;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::{Definition, Delivery, Retry};
 use escapement_domain::workflows::Step;
@@ -47,7 +48,7 @@ impl Defaults {
 }
 
 /// Writes the defaults into a definition whose document, `task`, leaves the fields out.
-pub(super) fn fill(definition: &mut Definition, task: &Field<'_>) {
+pub(super) fn fill(definition: &mut Definition, task: &Field<'_>, format: u8) {
     let is_program = |action: &Action| matches!(action, Action::Process(_) | Action::Container(..));
     let repeats =
         |retry: Retry, losses: Option<u32>| retry.max_attempts > 1 || losses.is_some_and(|most| most > 1);
@@ -61,7 +62,10 @@ pub(super) fn fill(definition: &mut Definition, task: &Field<'_>) {
     let own = Defaults::of_action(is_program(&definition.action), task_repeats);
     let whole = definition.action.steps().iter().filter_map(of_step).fold(own, Defaults::join);
     let lacks_timeout = !task.has("timeout");
-    let lacks_delivery = !task.has("delivery");
+    // If the format cannot store a step's `delivery`, the task keeps the default of the last release.
+    let can_store = Capability::BuiltInSteps.is_in(format)
+        || definition.action.steps().iter().filter_map(of_step).all(|own| own.delivery == whole.delivery);
+    let lacks_delivery = !task.has("delivery") && can_store;
     if lacks_timeout {
         definition.timeout = whole.timeout;
     }

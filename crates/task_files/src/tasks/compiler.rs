@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use escapement_base::codec;
 use escapement_base::limits::DEFINITION_BYTES_MAX;
+use escapement_domain::encoding::capability::Capability;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::state::Phase;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
@@ -127,7 +128,7 @@ fn distribute(
     let env = body.env.take();
     let shared = body.workspace.take();
     let mut definition = body.into_definition();
-    attempt_defaults::fill(&mut definition, task);
+    attempt_defaults::fill(&mut definition, task, context.format);
     hosts::fill_order(&mut definition);
     dates::read(&mut definition, task, context.now, errors);
 
@@ -190,7 +191,10 @@ fn resolve(
         parameters::resolve_sources(definition, task, names, errors);
         dates::check(definition, task, errors);
     }
-    monitors::store_timeout(definition, task.has("timeout"));
+    // An older format cannot tell a monitor's `timeout: 5m` from none.
+    let can_store =
+        definition.timeout != Definition::TIMEOUT || Capability::BuiltInSteps.is_in(context.format);
+    monitors::store_timeout(definition, task.has("timeout") && can_store);
     waiting::check(definition, task, errors);
     references::check(definition, task, unread, errors);
     parameter_kinds::check(definition, task, errors);
@@ -231,6 +235,7 @@ fn check_whole(
         errors,
     );
     mistakes::check(definition, task, unread, errors);
+    super::older_format::check(definition, task, context.format, errors);
 
     if errors.is_empty()
         && context.purpose == Purpose::Create

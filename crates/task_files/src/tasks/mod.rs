@@ -36,6 +36,7 @@ mod mistakes;
 mod monitors;
 mod names;
 mod offline;
+mod older_format;
 mod operation;
 mod overlap;
 mod parameter_commands;
@@ -163,6 +164,8 @@ pub(crate) const READ_ONLY: [&str; 22] = [
 /// The context that validation needs.
 #[derive(Clone, Debug)]
 pub struct ValidationContext<'a> {
+    /// The format version that the cluster writes.
+    pub format: u8,
     /// The current time.
     pub now: Timestamp,
     /// Why the task is being validated.

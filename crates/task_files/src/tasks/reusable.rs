@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use escapement_base::braces;
 use escapement_base::json::quoted;
 use escapement_base::template::value_references;
+use escapement_domain::encoding::capability::Capability;
 use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::script::InterpreterSource;
@@ -26,8 +27,8 @@ pub(super) use self::short_form::shorten;
 use self::short_form::take_standard_inputs;
 use super::built_in_step::{self, is_built_in};
 use super::program::{ARGUMENTS_MAX, PATH_BYTES_MAX, VARIABLE_BYTES_MAX};
-use super::standard_steps::{StandardStep, standard_step, standard_steps};
-use super::{ValidationContext, placed_actions, typed_value};
+use super::standard_steps::{StandardStep, standard_step, standard_steps, step_of_format_25};
+use super::{ValidationContext, older_format, placed_actions, typed_value};
 
 const INPUTS_MAX: usize = 64;
 
@@ -361,6 +362,12 @@ fn resolve(
     Some((name, standard.and_then(StepFile::standard)))
 }
 
+/// The version of a built-in step that format 25 can store, if that has all of the given inputs.
+fn earlier_version(name: &str, given: &[(String, Field<'_>)]) -> Option<StepFile> {
+    let file = StepFile::standard(step_of_format_25(name)?)?;
+    given.iter().all(|(input, _)| file.inputs.contains_key(input)).then_some(file)
+}
+
 /// Whether `uses` names a file.
 #[must_use]
 pub fn is_file(uses: &str) -> bool {
@@ -395,10 +402,16 @@ pub(super) fn read(
 
     let copy = script.and_then(|script| script.node.string());
     let (name, file) = resolve(&uses, copy.as_deref(), errors).unzip();
-    let file = file.flatten();
     let mut given =
         with.as_ref().and_then(|it| it.entries_up_to(INPUTS_MAX, "inputs", errors)).unwrap_or_default();
     given.retain(|(_, value)| value.node.shape() != Shape::Null);
+
+    let mut earlier = None;
+    if !Capability::BuiltInSteps.is_in(context.format) && script.is_none() && with.is_some() {
+        earlier = uses.node.string().and_then(|name| earlier_version(&name, &given));
+    }
+    let is_earlier = earlier.is_some();
+    let file = earlier.or(file.flatten());
 
     let built_in = name.as_deref().filter(|_| file.as_ref().is_some_and(|file| file.script.is_none()));
     let mut variables = Variables::new();
@@ -426,6 +439,9 @@ pub(super) fn read(
         }
         _ => read_action(Some(script.unwrap_or(&own)), fields, errors)?,
     };
+    if is_earlier {
+        older_format::use_earlier_bash(&mut action);
+    }
     match built_in.zip(file.as_ref()) {
         Some((name, _)) if has_image => errors.add(&uses.pointer, built_in_step::image_error(name)),
         Some((name, file)) if with.is_none() => {
@@ -520,7 +536,7 @@ pub(super) fn is_current(action: &Action) -> Option<bool> {
 pub(super) fn outdated_warnings(definition: &Definition) -> impl Iterator<Item = String> {
     placed_actions(&definition.action).filter(|(_, action)| is_current(action) == Some(false)).map(|(place, action)| {
         let name = action.setup().uses.as_deref().unwrap_or_default();
-        format!("{place}/uses: this release has another version of the step `{name}`; to get it, save the task without this step's `script`")
+        format!("{place}/uses: this release has another version of the step `{name}`; to get it, save the task without this step's `script` once the cluster writes the newest format")
     })
 }
 

@@ -22,6 +22,7 @@ use self::clean::Fingerprint;
 use super::compiler::Unread;
 use super::hosts::HOST_AXIS;
 use super::lints::{Lint, Warning, silenced_in};
+use super::older_format::is_script_of_format_25;
 use super::placed_actions;
 use super::program::shell_line;
 use super::reusable::is_current;
@@ -112,6 +113,7 @@ impl<'a> Source<'a> {
         };
         let (form, text, is_default, words) = match (action.script(), action) {
             // ShellCheck has read the standard steps themselves.
+            (Some(script), _) if is_script_of_format_25(action, &script.text) => return None,
             _ if is_current(action) == Some(true) => {
                 let text = if is_ssh(action) { action.env()?.get(REMOTE_SCRIPT)? } else { return None };
                 let chosen = shebang(text).transpose().ok()?;

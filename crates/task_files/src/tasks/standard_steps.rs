@@ -17,6 +17,11 @@ pub struct StandardStep {
 }
 
 impl StandardStep {
+    fn new(name: &'static str, text: &'static str) -> Self {
+        let document = yaml::read(text).ok().and_then(|mut all| all.pop()).unwrap_or_default();
+        Self { name, text, document }
+    }
+
     /// Its script. A built-in step has none.
     #[must_use]
     pub fn script(&self) -> Option<&str> {
@@ -41,10 +46,7 @@ pub fn standard_steps() -> &'static [StandardStep] {
             ("sql", include_str!("../../steps/sql.yaml")),
             ("ssh", include_str!("../../steps/ssh.yaml")),
         ];
-        files.map(|(name, text)| {
-            let document = yaml::read(text).ok().and_then(|mut all| all.pop()).unwrap_or_default();
-            StandardStep { name, text, document }
-        })
+        files.map(|(name, text)| StandardStep::new(name, text))
     });
     &*STEPS
 }
@@ -53,4 +55,15 @@ pub fn standard_steps() -> &'static [StandardStep] {
 #[must_use]
 pub fn standard_step(name: &str) -> Option<&'static StandardStep> {
     standard_steps().iter().find(|step| step.name == name)
+}
+
+/// The script that a built-in step was in 0.5.0. A cluster that writes format 25 cannot store a built-in step.
+pub(super) fn step_of_format_25(name: &str) -> Option<&'static StandardStep> {
+    static STEPS: LazyLock<[StandardStep; 2]> = LazyLock::new(|| {
+        [
+            StandardStep::new("mail", include_str!("../../steps/format_25/mail.yaml")),
+            StandardStep::new("sql", include_str!("../../steps/format_25/sql.yaml")),
+        ]
+    });
+    STEPS.iter().find(|step| step.name == name)
 }

@@ -11,6 +11,7 @@ mod hosts;
 mod mistakes;
 mod monitors;
 mod offline;
+mod older_format;
 mod overlap;
 mod parameters;
 mod programs;
@@ -55,6 +56,7 @@ fn checked(
     let rules = &ProcessRules::default();
     let context = ValidationContext {
         own_name: None,
+        format: escapement_base::codec::VERSION,
         now: NOW,
         purpose,
         programs,
@@ -125,6 +127,7 @@ fn a_body_keeps_its_order_and_its_numbers() {
     let rules = &ProcessRules::default();
     let context = ValidationContext {
         own_name: None,
+        format: escapement_base::codec::VERSION,
         now: NOW,
         purpose,
         programs,

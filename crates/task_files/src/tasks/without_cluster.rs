@@ -1,5 +1,6 @@
 //! Validation of a task whose cluster is unknown, so that everything that a cluster decides is allowed.
 
+use escapement_base::codec;
 use escapement_base::collecting::CollectTree as _;
 use escapement_base::identifier::TaskId;
 use escapement_base::timestamp::Timestamp;
@@ -52,6 +53,7 @@ pub(super) fn waive_later_refusals(
 fn compile_at(task: Node<'_>, pointer: &str, names: &TaskNames, now: Timestamp) -> Compiled {
     let context = ValidationContext {
         own_name: None,
+        format: codec::VERSION,
         now,
         purpose: Purpose::CreateUnderKey,
         programs: &ProgramsOffered::ByHosts,

@@ -81,11 +81,12 @@ impl<'a> ScheduleService<'a> {
         let CalendarInput { mut calendar, keeps_labels } = input;
         caller.may_on_some_tasks(Permission::ManageCalendars)?;
         calendar_name(name).map_err(|error| ServiceError::Invalid { faults: vec![error] })?;
-        if !calendar.day_names.is_empty() {
-            self.require(Capability::DayNames, "names of days, such as those from an iCalendar file").await?;
-        }
 
         self.barrier().await?;
+        // The names decide nothing, and an iCalendar file that the last release accepted now has them.
+        if !self.deps.replica.supports(Capability::DayNames) {
+            calendar.day_names = BTreeMap::new().into();
+        }
         let before = self.find_calendar(caller.tenant(), name);
         let stored = before.as_ref().map(|view| view.calendar.label_list());
         let wanted = (!keeps_labels).then(|| calendar.label_list());

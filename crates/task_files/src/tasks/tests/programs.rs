@@ -29,6 +29,7 @@ fn a_task_chooses_among_the_users_of_its_tenant() {
         let text = with("/action", action).to_string();
         let context = ValidationContext {
             own_name: None,
+            format: escapement_base::codec::VERSION,
             now: NOW,
             purpose: Purpose::Create,
             programs: &ProgramsOffered::Any,

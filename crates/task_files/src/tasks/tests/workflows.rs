@@ -115,6 +115,7 @@ fn the_order_of_steps_depends_only_on_their_needs_and_names() {
         let text = format!(r#"{{"name":"n","trigger":{{"type":"manual"}},"steps":{{{steps}}}}}"#);
         let context = ValidationContext {
             own_name: None,
+            format: escapement_base::codec::VERSION,
             now: NOW,
             purpose: Purpose::Create,
             programs: &ProgramsOffered::Any,
