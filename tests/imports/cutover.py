@@ -71,7 +71,10 @@ def check(place: pathlib.Path, client: list[str], first: int) -> None:
     def hand_over(option: str, at: int) -> None:
         instant = datetime.datetime.fromtimestamp(at, datetime.UTC).isoformat()
         options = ["--timezone", "Asia/Kolkata", "--apply", option, instant]
-        crontab = run(*client, "import", "crontab", "-", *options, text=run("crontab", "-l"))
+        command = [*client, "import", "crontab", "-", *options]
+        done = subprocess.run(command, input=run("crontab", "-l"), capture_output=True, text=True, check=False)
+        require(done.returncode == 0 and "no-occurrence" not in done.stderr, f"{option} printed:\n{done.stderr}")
+        crontab = done.stdout
         require(crontab.count("exit 0") == 3 and "\n@reboot true\n" in crontab, f"wrong guards:\n{crontab}")
         run("crontab", "-", text=crontab)
 

@@ -188,12 +188,15 @@ impl<'a> Valid<'a> {
             unfit.extend(relation_errors(definition, &find_task, &find_calendar, &valid.anonymous_hooks));
             errors.extend(unfit.iter().map(|error| manifest.error(&error.pointer, &error.detail)));
 
-            let mut found = definition_warnings(definition, None);
-            // Only a warning, because `apply` accepts it for a task that exists.
-            found.extend(Lint::NoOccurrence.each(no_occurrence_error(definition, "", now).map(|error| {
-                format!("{}: {}; `apply` refuses this for a new task", error.pointer, error.detail)
-            })));
-            warnings.extend(manifest.shown_warnings(found));
+            let mut own = definition_warnings(definition, None);
+            // Only a warning, because `apply` accepts it for a task that exists. An import has left out such jobs, except
+            // those that it ends on purpose.
+            if !found.is_imported {
+                own.extend(Lint::NoOccurrence.each(no_occurrence_error(definition, "", now).map(|error| {
+                    format!("{}: {}; `apply` refuses this for a new task", error.pointer, error.detail)
+                })));
+            }
+            warnings.extend(manifest.shown_warnings(own));
         }
         valid
     }

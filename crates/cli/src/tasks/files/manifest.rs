@@ -55,7 +55,7 @@ pub(crate) struct Definitions {
     pub(crate) lists_settings: bool,
     /// Whether a file has the list `grants`, even an empty one.
     pub(crate) lists_grants: bool,
-    /// Whether it comes from an import, which continues without its notifications if the node forbids them.
+    /// Whether it comes from an import, which may end its tasks, and continues without its notifications if the node forbids them.
     pub(crate) is_imported: bool,
 }
 
