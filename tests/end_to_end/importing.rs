@@ -83,7 +83,7 @@ fn a_printed_import_keeps_the_meaning_of_its_commands_and_passes_the_check() {
     let api = development.api();
     let crontab = "PATH=$HOME/bin:/bin\n0 1 1 1 * cd /srv; ls $UNSET | wc\n";
     let printed = run_cli(&api, &["import", "crontab", "-"], Some(crontab)).expect(0).out;
-    assert!(printed.contains("cd /srv; ls $UNSET | wc") && printed.contains("import-job"), "{printed}");
+    assert!(printed.contains("( ls $UNSET; )) | wc") && printed.contains("import-job"), "{printed}");
     assert!(!run_cli(&api, &["check", "-"], Some(&printed)).expect(0).err.contains("warning"));
 
     run_cli(&api, &["apply", "-f", "-"], Some(&printed)).expect(0);

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::crontab_shell::{Background, WAIT, background};
+use super::crontab_checks::with_checks;
+use super::crontab_shell::{Background, WAIT, background, is_posix_shell};
 use super::crontab_syntax::is_boilerplate;
 use super::naming::{JobName, UniqueNames};
 use super::{Conversion, ConvertedTask, Location, UNLIMITED, put};
@@ -34,7 +35,7 @@ pub(super) struct Environment {
 pub(super) struct Job {
     pub(super) at: Location,
     pub(super) name: JobName,
-    /// The command line that the shell receives.
+    /// The command line that the shell receives, without the checks that the import adds.
     pub(super) command: String,
     pub(super) task: Value,
     /// The index in `Conversion::cron_lines` of the line that starts the job under cron.
@@ -109,13 +110,15 @@ impl Environment {
         at: &Location,
         conversion: &mut Conversion,
     ) -> Job {
-        let line = foreground(command, self.shell.as_deref().unwrap_or(DEFAULT_SHELL), at, conversion);
+        let shell = self.shell.as_deref().unwrap_or(DEFAULT_SHELL);
+        let line = foreground(command, shell, at, conversion);
+        let text = checked(&line, shell, at, conversion);
         if command.contains(SYSTEMD_MARKER) {
             conversion.advise(at, SYSTEMD_ADVICE);
         }
         let mut action = match &self.shell {
-            Some(shell) => json!({ "type": "process", "program": shell, "args": ["-c", line] }),
-            None => json!({ "type": "process", "shell": line }),
+            Some(shell) => json!({ "type": "process", "program": shell, "args": ["-c", text] }),
+            None => json!({ "type": "process", "shell": text }),
         };
         action["directory"] = json!("~");
         put(&mut action, "env", self.variables.clone().into());
@@ -159,6 +162,20 @@ fn foreground(command: &str, shell: &str, at: &Location, conversion: &mut Conver
             command.to_owned()
         }
     }
+}
+
+/// Adds the checks that a line needs, if its shell understands them.
+fn checked(line: &str, shell: &str, at: &Location, conversion: &mut Conversion) -> String {
+    let text = with_checks(line);
+    if text == line || is_posix_shell(shell) {
+        return text;
+    }
+    let warning = format!(
+        "a failure in a pipeline goes unnoticed, and `date` gives a backfill the wrong day, because the checks for them need a \
+         POSIX shell, and SHELL is {shell}"
+    );
+    conversion.not_converted(at, warning);
+    line.to_owned()
 }
 
 fn is_address(text: &str) -> bool {

@@ -13,7 +13,7 @@ use escapement_base::timestamp::{Span, Timestamp};
 use serde_json::{Value, json};
 
 use super::Conversion;
-use super::crontab_shell::base_name;
+use super::crontab_shell::is_posix_shell;
 use super::crontab_syntax::{BLANKS, Line, split_schedule, split_words};
 use super::recognition::name;
 
@@ -21,8 +21,6 @@ use super::recognition::name;
 const LEAD_MIN: Span = Span::seconds(30);
 /// Debian's cron rejects a whole crontab for one longer command.
 const COMMAND_BYTES_MAX: usize = 998;
-/// The shells that understand a guard.
-const SHELLS: [&str; 6] = ["ash", "bash", "dash", "ksh", "sh", "zsh"];
 /// `command -p` finds `date` whatever `PATH` the crontab sets. Nothing in a guard reads the job's input.
 const GUARD_START: &str = r"[ $(command -p date +\%s) ";
 const GUARD_END: &str = " ] || exit 0; ";
@@ -194,7 +192,7 @@ fn guard_line(
         _ => {}
     }
     let shell = task["action"]["env"]["SHELL"].as_str().unwrap_or("sh");
-    if !SHELLS.contains(&base_name(shell)) {
+    if !is_posix_shell(shell) {
         return Err(format!(
             "a guard needs a POSIX shell, and SHELL is {shell}; call that shell in the command"
         ));

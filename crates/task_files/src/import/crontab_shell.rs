@@ -4,6 +4,8 @@ use escapement_formats::shell::{Shell, descendants};
 
 /// Appended to a line, makes the shell wait for its background processes and keeps its exit status.
 pub(super) const WAIT: &str = "\nstatus=$?; wait; exit $status";
+/// The shells that understand what the import adds to a line.
+const POSIX_SHELLS: [&str; 6] = ["ash", "bash", "dash", "ksh", "sh", "zsh"];
 /// Programs that start a process which outlives them.
 const DAEMONIZERS: [&str; 6] = ["daemon", "daemonize", "screen", "setsid", "start-stop-daemon", "tmux"];
 
@@ -27,6 +29,10 @@ pub(super) fn simple_commands(line: &str) -> Vec<Vec<String>> {
 /// The last component of a path.
 pub(super) fn base_name(path: &str) -> &str {
     path.trim_end_matches('/').rsplit('/').next().unwrap_or(path)
+}
+
+pub(super) fn is_posix_shell(shell: &str) -> bool {
+    POSIX_SHELLS.contains(&base_name(shell))
 }
 
 /// Classifies the background processes of a line that `shell` runs.

@@ -103,6 +103,26 @@ fn background_processes_run_to_their_end() {
 }
 
 #[test]
+fn a_job_with_checks_is_recognised_with_and_without_them() {
+    let line = "/bin/dump $(date -I) | tee log";
+    let text = format!("@daily {line}\n");
+    let checked = read(&text, None).tasks.remove(0).definition;
+    let mut plain = checked.clone();
+    plain["action"]["shell"] = json!(line);
+    assert_ne!(plain, checked);
+
+    for mut present in [plain, checked] {
+        present["name"] = json!("dump-7");
+        let mut found = read(&text, None);
+        found.match_by_command(&[present], &Default::default());
+        assert_eq!((column(&found, "/name"), found.notes), (json!(["dump-7"]), Vec::new()));
+    }
+
+    let other = read(format!("SHELL=/bin/csh\n{text}"), None);
+    assert_eq!((column(&other, "/action/args/1"), unconverted(&other)), (json!([line]), vec![2]));
+}
+
+#[test]
 fn latin1_is_read_and_reported_only_where_it_reaches_a_job() {
     let found = read(b"# f\xfcr\x85\n0 2 * * * /bin/a\n# f\xc3\xbcr\n0 3 * * * /bin/b \xe4\n", None);
     assert_eq!(column(&found, "/description"), json!(["für", "für"]));
@@ -189,7 +209,7 @@ fn only_a_line_without_shell_syntax_becomes_a_program() {
 
 #[test]
 fn an_anacrontab_gets_fixed_times_and_catches_up() {
-    let text = "A=\"b\"\n1 5 rotate date +%F \\\n-u\n7\t40\tscrub\t/bin/b\n@monthly 0 bill /bin/c\n3 0 odd /bin/d\n\
+    let text = "A=\"b\"\n1 5 rotate stamp +%F \\\n-u\n7\t40\tscrub\t/bin/b\n@monthly 0 bill /bin/c\n3 0 odd /bin/d\n\
                 0 0 never /bin/e\n";
     let found = read(text, Some(CronFormat::Anacron));
     assert_eq!(column(&found, "/name"), json!(["rotate", "scrub", "bill", "odd"]));
@@ -201,7 +221,7 @@ fn an_anacrontab_gets_fixed_times_and_catches_up() {
     let first = &found.tasks[0].definition;
     assert_eq!(
         (&first["action"]["shell"], &first["action"]["env"]["A"]),
-        (&json!("date +%F -u"), &json!("\"b\""))
+        (&json!("stamp +%F -u"), &json!("\"b\""))
     );
     assert_eq!((&first["misfire"]["policy"], unconverted(&found)), (&json!("run_latest"), vec![7]));
 }

@@ -11,6 +11,7 @@ mod cron_comparison;
 mod cron_comparison_tests;
 mod cron_log;
 mod crontab;
+mod crontab_checks;
 mod crontab_environment;
 mod crontab_files;
 mod crontab_handover;

@@ -10,6 +10,7 @@ use escapement_base::collecting::CollectTree as _;
 use serde_json::{Value, json};
 
 use super::Conversion;
+use super::crontab_checks::without_checks;
 use super::crontab_scripts::run_parts_directory;
 use super::crontab_shell::WAIT;
 use super::naming::{UniqueNames, stem};
@@ -334,8 +335,8 @@ pub(super) fn name(task: &Value) -> &str {
     task["name"].as_str().unwrap_or_default()
 }
 
-/// The command line. The API returns `shell` as the shell's second argument.
-/// The line of a cron job, also if it runs without a shell.
+/// The line of a cron job without the import's checks, also if it runs without a shell. The API returns `shell` as the shell's
+/// second argument.
 fn line(task: &Value) -> Option<String> {
     let action = &task["action"];
     let of_shell =
@@ -343,7 +344,7 @@ fn line(task: &Value) -> Option<String> {
     let arguments = action["args"].as_array().into_iter().flatten();
     let words =
         [&action["program"]].into_iter().chain(arguments).map(Value::as_str).collect::<Option<Vec<_>>>();
-    of_shell.map(str::to_owned).or_else(|| Some(words.filter(|_| action["directory"] == "~")?.join(" ")))
+    of_shell.map(without_checks).or_else(|| Some(words.filter(|_| action["directory"] == "~")?.join(" ")))
 }
 
 fn has_former_line(task: &Value) -> bool {
