@@ -47,6 +47,11 @@ def newest_format(page: Json) -> int:
     return max((int(event["data"]["version"]) for event in adoptions), default=0)
 
 
+def recorded_format(was: Json) -> int:
+    """The newest format of which a recording has data. Until the next format, it is newer than `LAST_RELEASED`."""
+    return max((int(kind.removeprefix("format ")) for kind in was if kind.startswith("format ")), default=0)
+
+
 def await_format(api: Api, version: int) -> None:
     events = "/api/audit/events?tenant=%24cluster&limit=1000"
     wait_for(api, events, lambda page: newest_format(page) == version)
@@ -82,7 +87,7 @@ def with_dead_member(nodes: Any, was: Json, dead: int) -> None:
     api = Api(recordings.API[living[0] - 1], token)
     check_serves_and_fires(api, was)
     # The dead member may return with the last release, so nothing newer is adopted.
-    await_format(api, FORMATS["LAST_RELEASED"])
+    await_format(api, max(FORMATS["LAST_RELEASED"], recorded_format(was)))
 
     start(dead)
     nodes.ready()

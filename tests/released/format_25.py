@@ -21,6 +21,8 @@ BATCH = {"batch": "night"}
 # The time for creating all scheduled tasks on a busy machine.
 DUE_IN = datetime.timedelta(seconds=10)
 DAY = datetime.timedelta(days=1)
+# A restore ends the open run of a workflow with a script as lost, unless the task has this field.
+RESTORABLE = {"delivery": "at_least_once"}
 ORDERS = "tea,2 ü"
 PASSWORD = "not a real pässphrase"
 
@@ -168,7 +170,8 @@ def fill_waits(api: Api) -> None:
         {"name": "paid", "wait": payment},
         {"name": "ship", "env": {"PAYER": "{{steps.paid.result.payload.payer}}"}, **ship},
     ]
-    shipment = create_task(api, "shipment", parameters=parameters, resources={"environments": 1}, steps=steps)
+    resources = {"environments": 1}
+    shipment = create_task(api, "shipment", parameters=parameters, resources=resources, steps=steps, **RESTORABLE)
     values = {"order": "A7", "orders": upload(api, shipment, "orders.csv", ORDERS), "password": PASSWORD}
     started = api.ask("POST", f"{shipment}/run", {"parameters": values})
     wait_for(api, f"/api/runs/{started['id']}", lambda run: run["steps"][0]["execution_id"])
@@ -189,7 +192,7 @@ def fill_steps(api: Api) -> None:
 
     # These never run, because they need an agent or a server.
     secret = "{{secrets.database}}"
-    query = {"uses": "sql", "with": {"url": secret, "query": "select 1"}, "image": "postgres", "limits": {"cpus": 1.5}}
+    query = script("psql --version", image="postgres", limits={"cpus": 1.5})
     checkout = {"git": "git@git.invalid:shop.git", "lfs": True, "submodules": True, "ssh_key": secret}
     checkout["known_hosts"] = "git.invalid ssh-ed25519 AAAA"
     create_task(api, "query", hosts={"names": ["web-1"]}, workspace=checkout, **query)

@@ -1,4 +1,4 @@
-"""The requests with which `released.py` and `format_25.py` fill and query a node."""
+"""The requests with which `released.py` and the modules of the formats fill and query a node."""
 import http.client
 import json
 import time

@@ -32,6 +32,7 @@ from collections.abc import Iterator
 # The modules beside this file must leave no cache in the work tree.
 sys.dont_write_bytecode = True
 import format_25
+import format_26
 from node_api import FAR_FUTURE, FINAL, NOOP, Api, create_task, run_task, script, wait_for
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -48,7 +49,7 @@ log_entries_kept = 1000
 [security]
 jwt_key_file = "jwt.key"
 [execution]
-process_allow = ["/bin/echo", "/bin/sh"]
+process_allow = ["/bin/bash", "/bin/echo", "/bin/sh"]
 egress_allow = ["127.0.0.0/8"]
 """ + "".join(
     f'[[node]]\nid = {n + 1}\napi = "127.0.0.1:{API[n]}"\npeer = "127.0.0.1:{PEER[n]}"\ndata = "data/{n + 1}"\n' for n in range(3)
@@ -60,7 +61,7 @@ FAKE_KEYS = "fake-keys"
 HELD = "held"
 HELD_START = {"key": "shelf-7", "priority": 9, "headers": {"tenant": "ü"}}
 # Only the executions of these tasks stay open.
-OPEN_TASKS = {HELD, *format_25.OPEN_TASKS}
+OPEN_TASKS = {HELD, *format_25.OPEN_TASKS, *format_26.OPEN_TASKS}
 
 
 class Nodes:
@@ -68,7 +69,7 @@ class Nodes:
 
     def __init__(self, binary, place):
         self.binary, self.place, self.running = os.path.abspath(binary), place, []
-        self.environment = {**os.environ, **KEEP}
+        self.environment = {**os.environ, **KEEP, **format_26.SECRET_SOURCE}
 
     def __enter__(self):
         return self
@@ -132,11 +133,25 @@ def configure_cluster(nodes: Nodes) -> None:
     write_fake_keys(nodes.place)
 
 
-def mint_token(nodes: Nodes) -> str:
+def mint_token(nodes: Nodes, tenant: str = "acme") -> str:
     key = nodes.place / "jwt.key"
-    mint = ["token", "mint", "--key-file", str(key), "--subject", "root", "--tenant", "acme", "--role", "admin", "--ttl", "1h"]
+    mint = ["token", "mint", "--key-file", str(key), "--subject", "root", "--tenant", tenant, "--role", "admin", "--ttl", "1h"]
     mint += ["--role", "cluster-admin"]
     return subprocess.run([nodes.binary, *mint], env=nodes.environment, check=True, capture_output=True, text=True).stdout.strip()
+
+
+def importer(nodes: Nodes, port: int) -> format_26.Importer:
+    # A development node has the same keys in its data directory.
+    write_fake_keys(nodes.place)
+    api = Api(port, mint_token(nodes, format_26.IMPORTED_TENANT))
+
+    def command(*arguments: str) -> None:
+        program = [nodes.binary, "--address", f"http://127.0.0.1:{port}", "--token", api.token]
+        ended = subprocess.run([*program, *arguments], cwd=nodes.place, env=nodes.environment, capture_output=True, text=True)
+        if ended.returncode:
+            raise SystemExit(f"{' '.join(arguments[:2])}: {ended.stderr}")
+
+    return format_26.Importer(api, command)
 
 
 def three_nodes(nodes):
@@ -261,6 +276,7 @@ def fill_scripts(api: Api) -> None:
 def fill_test_suite(api: Api) -> None:
     """Stores a split step, an excluded run that a case has failed, and a run in which that case is quarantined."""
     shard = script("""cases=$(printf 'shop::%s\\n' buys flaky pays ships | escapement tests split)
+xml=
 for name in $cases; do
   failure=; if [ $name = shop::flaky ]; then failure='<failure message="timed out"/>'; fi
   xml="$xml<testcase classname='shop' name='${name#shop::}' time='1'>$failure</testcase>"
@@ -394,8 +410,8 @@ def broken_credentials(api: Api, stored: dict[str, str], hooks: list[str]) -> It
         yield f"the notification does not reach its webhook: {tested}"
 
 
-def answers(api, ledger_period: format_25.Period | None):
-    """What a node says of all that it keeps, by kind and name. Recordings before format 25 have no `ledger_period`."""
+def answers(nodes, api, ledger_period: format_25.Period | None, stored_26: format_26.Stored | None):
+    """What a node says of all that it keeps, by kind and name. Recordings before format 25 have no `ledger_period`, and before 26 no `stored_26`."""
     executions = api.all("/api/executions/")
     told = {
         "task": {one["id"]: one for one in api.all("/api/scheduled-tasks/")},
@@ -423,6 +439,8 @@ def answers(api, ledger_period: format_25.Period | None):
         next(task for task in told["task"].values() if task["name"] == "frozen").get("hold", {}).pop("until", None)
     if ledger_period:
         told["format 25"] = format_25.answers(api, ledger_period)
+    if stored_26:
+        told["format 26"] = format_26.answers(api, importer(nodes, api.port).api, stored_26)
     for quota in told["quotas"].values():
         # It grows with every read of the audit log.
         quota["used"].pop("stored_bytes", None)
@@ -449,6 +467,13 @@ def record(binary, release, hooks, how=signal.SIGTERM):
     for kind, start in KINDS.items():
         with tempfile.TemporaryDirectory() as scratch, Nodes(binary, pathlib.Path(scratch)) as nodes:
             (nodes.place / FAKE_KEYS).touch()
+            present = nodes.environment
+            nodes.environment = present | shifted_clock(-format_26.EARLIER)
+            api = start(nodes)
+            imported_tokens = format_26.fill_earlier(api, importer(nodes, api.port))
+            nodes.stop()
+
+            nodes.environment = present
             api = start(nodes)
             credentials = fill_credentials(api)
             fill_workflows(api)
@@ -457,6 +482,7 @@ def record(binary, release, hooks, how=signal.SIGTERM):
             fill_test_suite(api)
             fill_starts(api)
             ledger_period = format_25.fill(api)
+            stored_26 = format_26.fill(api, importer(nodes, api.port), imported_tokens, f"http://127.0.0.1:{HOOK}/team")
             hooks.clear()
             fill(api, 40 if kind == "one-node" else 500)
             deadline = time.monotonic() + 60
@@ -467,7 +493,7 @@ def record(binary, release, hooks, how=signal.SIGTERM):
             hooks.clear()
             # The delivery is recorded shortly after the webhook has responded.
             time.sleep(3)
-            told = answers(api, ledger_period)
+            told = answers(nodes, api, ledger_period, stored_26)
             nodes.stop(how)
             (nodes.place / "answers.json").write_text(json.dumps(told))
             (nodes.place / "credentials.json").write_text(json.dumps(credentials))
@@ -480,15 +506,18 @@ def record(binary, release, hooks, how=signal.SIGTERM):
             print(f"{release}, {kind}: {sum(map(len, told.values()))} things")
 
 
-def clock_after(events: dict[str, dict]) -> dict[str, str]:
-    """The variables with which a program's clock starts a day after the last of these events."""
+def shifted_clock(offset: datetime.timedelta) -> dict[str, str]:
+    """The variables with which a program's clock is ahead by `offset`."""
     library = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
     if library is None:
         raise SystemExit("libfaketime is missing: install it")
-
-    last = max(datetime.datetime.fromisoformat(event["at"]) for event in events.values())
-    offset = last + datetime.timedelta(days=1) - datetime.datetime.now(datetime.UTC)
     return {"LD_PRELOAD": str(library), "FAKETIME": f"{offset.total_seconds():+.0f}", "DONT_FAKE_MONOTONIC": "1"}
+
+
+def clock_after(events: dict[str, dict]) -> dict[str, str]:
+    """The variables with which a program's clock starts a day after the last of these events."""
+    last = max(datetime.datetime.fromisoformat(event["at"]) for event in events.values())
+    return shifted_clock(last + datetime.timedelta(days=1) - datetime.datetime.now(datetime.UTC))
 
 
 def check(binary, hooks):
@@ -503,7 +532,8 @@ def check(binary, hooks):
             nodes.environment |= clock_after(was["event"])
             api = KINDS[kind](nodes)
             ledger_period = was.get("format 25", {}).get("period")
-            found = list(differences(was, answers(api, ledger_period), what))
+            stored_26 = was.get("format 26", {}).get("stored")
+            found = list(differences(was, answers(nodes, api, ledger_period, stored_26), what))
             if (nodes.place / "credentials.json").exists():
                 stored = json.loads((nodes.place / "credentials.json").read_text())
                 found += [f"{what}: {problem}" for problem in broken_credentials(api, stored, hooks)]
@@ -511,6 +541,9 @@ def check(binary, hooks):
                 found += [f"{what}: {problem}" for problem in broken_starts(api)]
             if ledger_period:
                 found += [f"{what}: {problem}" for problem in format_25.broken_uses(api, ledger_period)]
+            if stored_26:
+                imported = importer(nodes, api.port).api
+                found += [f"{what}: {problem}" for problem in format_26.broken_uses(api, imported, stored_26)]
             verified = subprocess.run(
                 [nodes.binary, "--address", f"http://127.0.0.1:{api.port}", "--token", api.token, "audit", "verify"],
                 capture_output=True, text=True)
