@@ -190,7 +190,8 @@ capabilities! {
     SkippingResumes = 26,
     /// A task can have built-in steps, a `delivery` for each step, and the other fields that were added with them.
     BuiltInSteps = 26,
-    /// A run receives events while it is queued, and a wait does not time out before they were matched.
+    /// A run receives events while it is queued or its own event is undispatched, and a wait does not time out before
+    /// they were matched.
     QueuedWaits = 26,
 }
 

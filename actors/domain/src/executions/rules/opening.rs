@@ -138,7 +138,10 @@ impl ClusterState {
         self.executions.insert(id, Arc::new(execution));
         self.update_parking(id);
         if is_run {
-            self.begin_listening(id, header.sequence);
+            // An event may be dispatched after later ones were published. A retry listens from its own record on.
+            let is_retry = matches!(record.event, Event::TaskReopened { .. });
+            let published = if is_retry { None } else { self.publications.sequence_of(occurrence) };
+            self.begin_listening(id, published.unwrap_or(header.sequence));
         }
     }
 

@@ -4,6 +4,8 @@
 //! Tasks are visited in ID order from a cursor, so none is matched twice; an event reaches the tasks that
 //! exist when the cursor passes them. A tenant's events are dispatched one after another, so
 //! they reach a task in publication order.
+//!
+//! An event is offered to waits when its turn comes, so it reaches the runs that earlier events have started.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,13 +63,16 @@ pub(crate) struct Publication {
     /// On whose behalf a hook published it.
     #[serde(with = "Since::<23>")]
     pub(crate) sender: Option<Arc<str>>,
+    /// The sequence of its record. An event of an older format has none, and was offered to waits at once.
+    #[serde(with = "Since::<26>")]
+    sequence: Option<u64>,
 }
 
 footprint! {
     Publication, 144 {
         tenant: tenant;
         heap: name, payload, correlation_id, publisher, sender;
-        flat: at, place, dispatch, open;
+        flat: at, place, dispatch, open, sequence;
     }
 }
 
@@ -133,6 +138,17 @@ impl Publications {
     /// The next event to dispatch for each tenant.
     fn in_turn(&self) -> impl Iterator<Item = CommandId> {
         self.lines.values().filter_map(|line| line.values().next().copied())
+    }
+
+    /// The oldest of a tenant's events that is not fully dispatched.
+    pub(crate) fn first_in_line(&self, tenant: TenantId) -> Option<&Arc<Publication>> {
+        self.kept.get(self.lines.get(&tenant)?.values().next()?)
+    }
+
+    /// The sequence of the published event that is this occurrence.
+    pub(crate) fn sequence_of(&self, occurrence: Occurrence) -> Option<u64> {
+        let Occurrence::Event(event) = occurrence else { return None };
+        self.kept.get(&event)?.sequence
     }
 
     fn dispatched(&mut self, event: CommandId, up_to: Option<TaskId>) {
@@ -220,6 +236,7 @@ impl ClusterState {
         match &record.event {
             Event::EventPublished { event, name, payload, sender } => {
                 let header = &record.header;
+                let is_ordered = self.supports(Capability::QueuedWaits);
                 let publication = Publication {
                     tenant: header.tenant,
                     name: name.clone(),
@@ -232,11 +249,21 @@ impl ClusterState {
                     correlation_id: header.correlation_id.clone(),
                     publisher: Some(header.actor.clone())
                         .filter(|actor| self.supports(Capability::Workflows) && !actor.is_empty()),
+                    sequence: is_ordered.then_some(header.sequence),
                 };
+                if !is_ordered || self.publications.first_in_line(header.tenant).is_none() {
+                    self.offer_to_waits(&publication, header.sequence);
+                }
                 self.publications.keep(*event, publication);
             }
             Event::EventHandedOut(Distribution { event, up_to, .. }) => {
-                self.publications.dispatched(*event, *up_to)
+                self.publications.dispatched(*event, *up_to);
+                if up_to.is_none()
+                    && let Some(next) = self.publications.first_in_line(record.header.tenant).cloned()
+                    && let Some(sequence) = next.sequence
+                {
+                    self.offer_to_waits(&next, sequence);
+                }
             }
             other => not_handled(other),
         }

@@ -3,6 +3,8 @@
 //! Such a run is in the state from the creation of its execution, so events are offered to it as to any other. Until
 //! it starts, [`ClusterState::workflow_run`] hides it, and every other rule sees an ordinary waiting job.
 
+use std::sync::Arc;
+
 use escapement_base::identifier::{ExecutionId, TenantId};
 
 use super::Workflows;
@@ -38,7 +40,8 @@ impl Workflows {
 }
 
 impl ClusterState {
-    /// Lets an execution receive events, after the record with this sequence has opened or redefined it.
+    /// Lets an execution receive the events after a record: the event that has started it, or else the record that has
+    /// opened or redefined it.
     pub(crate) fn begin_listening(&mut self, id: ExecutionId, sequence: u64) {
         if !self.supports(Capability::QueuedWaits) {
             return;
@@ -60,19 +63,29 @@ impl ClusterState {
         }
         self.workflows.change(id, |run| run.listen(sequence, is_unstarted, former.as_deref()));
         if self.workflows.any_run(id).is_some_and(WorkflowRun::filters_by_date) {
-            self.ask_date_of_run((open.tenant, open.task), id, sequence);
+            // A question holds back only later events, and a redefined run still gets earlier ones.
+            let earlier = former.and_then(|run| run.listens_after());
+            for asked in earlier.into_iter().chain([sequence]) {
+                self.ask_date_of_run((open.tenant, open.task), id, asked);
+            }
         }
     }
 
-    /// The definitions of a tenant's open runs that may wait for an event with this name, each once.
+    /// The definitions of a tenant's runs that may wait for an event with this name. That includes the runs that
+    /// undispatched events may still start.
     #[must_use]
     pub fn definitions_awaiting(&self, tenant: TenantId, event: &str) -> Vec<Sealed> {
-        if !self.workflows.listens_to(tenant, &event.into()) {
-            return Vec::new();
+        let mut definitions: Vec<&Sealed> = Vec::new();
+        if self.workflows.listens_to(tenant, &Arc::from(event)) {
+            let own = self.workflows.plan_users.keys().filter(|(owner, _)| *owner == tenant);
+            definitions.extend(own.map(|(_, body)| &body.0));
+        }
+        if self.publications.first_in_line(tenant).is_some() {
+            let tasks = self.listeners_by_prefix(tenant, "").filter_map(|(_, id)| self.task(tenant, id));
+            let workflows = tasks.filter(|task| task.rules.is_workflow());
+            definitions.extend(workflows.map(|task| &task.definition));
         }
 
-        let own = self.workflows.plan_users.keys().filter(|(owner, _)| *owner == tenant);
-        let definitions = own.map(|(_, body)| &body.0);
-        definitions.filter(|it| it.may_use(Capability::DateDependencies)).cloned().collect()
+        definitions.into_iter().filter(|it| it.may_use(Capability::DateDependencies)).cloned().collect()
     }
 }

@@ -119,6 +119,11 @@ impl WorkflowRun {
         self.waits.as_ref().is_some_and(|waits| waits.is_unstarted)
     }
 
+    /// The sequence of the record after which events count.
+    pub(super) fn listens_after(&self) -> Option<u64> {
+        self.waits.as_ref().map(|waits| waits.began)
+    }
+
     /// Whether an event cannot be matched before the leader has planned the run's date.
     pub(super) fn filters_by_date(&self) -> bool {
         let mut waits = self.plan.steps.iter().filter_map(|planned| planned.step.wait());
@@ -356,7 +361,8 @@ impl ClusterState {
             return false;
         }
 
-        let oldest = self.by_date.oldest_offer(open.tenant);
+        let undispatched = self.publications.first_in_line(open.tenant).map(|event| event.at);
+        let oldest = self.by_date.oldest_offer(open.tenant).or(undispatched);
         run.waits.as_ref().is_some_and(|waits| waits.received.contains_key(&step))
             || oldest.is_some_and(|at| open.waits().any(|(until, _)| at <= until))
     }
@@ -428,7 +434,7 @@ impl ApplyContext<'_> {
         self.charge(VISIT_COST);
         let (whole, run) = self.replica.executions.get(&id).zip(self.replica.workflows.any_run(id))?;
         let event = run.plan.steps.get(usize::from(step))?.step.awaited_event()?;
-        if run.waits.as_ref()?.began > sequence {
+        if run.waits.as_ref()?.began >= sequence {
             return None;
         }
 

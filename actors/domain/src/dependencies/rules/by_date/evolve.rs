@@ -17,6 +17,7 @@ use crate::executions::state::{Execution, Occurrence, Status};
 use crate::messages::event::Event;
 use crate::messages::record::Record;
 use crate::monitoring::rules::deadlines::moving_average;
+use crate::starts::rules::publications::Publication;
 use crate::state::ClusterState;
 use crate::state::assertions::Asserted as _;
 use crate::tasks::sealed::Sealed;
@@ -39,11 +40,6 @@ impl ClusterState {
             Event::TaskCreated { task, definition, .. } | Event::TaskUpdated { task, definition, .. } => {
                 self.link_by_date((tenant, *task), Some(definition));
             }
-            Event::EventPublished { name, payload, .. } if self.workflows.listens_to(tenant, name) => {
-                let offer =
-                    Offer { name: name.clone(), payload: payload.clone(), at: record.header.at, after: None };
-                self.by_date.offers.insert((tenant, sequence), offer);
-            }
             Event::TaskCompleted { task, execution, ended, result }
                 if self.has_usual_durations((tenant, *task)) || self.is_awaited_by_date((tenant, *task)) =>
             {
@@ -59,6 +55,15 @@ impl ClusterState {
             }
             Event::TaskMissed { task, last, .. } => self.note_fire((tenant, *task), *last, sequence),
             _ => {}
+        }
+    }
+
+    /// Queues an event to be matched against waits, if a step lacks one with its name.
+    pub(crate) fn offer_to_waits(&mut self, event: &Publication, sequence: u64) {
+        if self.workflows.listens_to(event.tenant, &event.name) {
+            let offer =
+                Offer { name: event.name.clone(), payload: event.payload.clone(), at: event.at, after: None };
+            self.by_date.offers.insert((event.tenant, sequence), offer);
         }
     }
 

@@ -1,5 +1,7 @@
 //! Steps that wait or poll.
 
+use escapement_base::json::Json;
+use escapement_base::limits::LISTENERS_PER_COMMAND_MAX;
 use escapement_expression::Expression;
 
 use super::*;
@@ -7,6 +9,7 @@ use crate::executions::failure::FailureClass;
 use crate::hosts::AgentRequest;
 use crate::hosts::instance::InstanceRequest;
 use crate::placement::ConcurrencyLimit;
+use crate::state::tests::events;
 use crate::state::tests::starts::{hold, replace};
 use crate::workflows::{AwaitedEvent, Poll};
 
@@ -207,6 +210,75 @@ fn a_wait_does_not_time_out_before_the_events_that_came_in_time_were_matched() {
     order(&mut world);
     pay(&mut world);
     world.expire_timer();
+
+    assert_eq!((world.count(|it| it.name() == "TaskFailed"), world.open().len()), (0, 0));
+}
+
+/// A workflow that `build.finished` starts, behind more listeners than one command checks.
+fn crowded(format: u8, filter: &str) -> (World, TaskId) {
+    let mut world = World::at(format);
+    let other = Definition { trigger: events::on_finished(&[("/never", "1")]), ..definition() };
+    let many = LISTENERS_PER_COMMAND_MAX as u128;
+    for first in (1..=many).step_by(500) {
+        let tasks = (first..=many.min(first + 499)).map(|id| new_task(id, &other, None)).collect();
+        world.client(Request::CreateTasks(tasks)).expect("created");
+    }
+
+    let trigger = events::on_finished(&[]);
+    let workflow = Definition { trigger, overlap: Overlap::Allow, ..shipping(filter, Vec::new()) };
+    let task = world.create(many + 1, &workflow, None);
+    (world, task)
+}
+
+#[test]
+fn a_run_receives_exactly_the_events_after_the_one_that_started_it_from_format_26() {
+    for filter in ["has(event.payload.date)", "event.payload.date == run.business_date"] {
+        for (format, expected, left_open) in [(25, "", 6), (26, "1,2", 2)] {
+            let (mut world, task) = crowded(format, filter);
+            for number in 1..=2 {
+                let payload = format!(r#"{{"date":"1970-01-01","n":{number}}}"#);
+                world.client(events::event("build.finished", "{}")).expect("published");
+                world.client(events::event("paid", &payload)).expect("published");
+            }
+            assert!(world.open().is_empty(), "the first event is still being dispatched");
+            assert_eq!(world.replica.definitions_awaiting(world.tenant(), "paid").len(), 1);
+
+            // This run is created after all events, though before their dispatch.
+            world.start_at(task, Timestamp(world.now));
+            world.replica = restored(&world.replica);
+            while world.replica.left_over() {
+                world.scheduler(Request::Continue).expect("continued");
+            }
+            world.plan_dates();
+
+            let number = |record: &Record| match &record.event {
+                Event::TaskCompleted { execution, result: Some(result), .. } if execution.is_step() => {
+                    Json::parse(result.text()?)?.at("/payload/n").map(Json::to_string)
+                }
+                _ => None,
+            };
+            let mut received = Vec::from_iter(world.records.iter().filter_map(number));
+            received.sort();
+            assert_eq!(received.join(","), expected, "{filter} in format {format}");
+            assert_eq!(world.open().len(), left_open, "{filter} in format {format}");
+        }
+    }
+}
+
+#[test]
+fn a_wait_does_not_time_out_while_an_event_that_came_in_time_is_undispatched() {
+    let (mut world, task) = crowded(26, "has(event.payload.date)");
+    world.start_at(task, Timestamp(world.now));
+    let step = world.open().into_iter().find(|open| open.id.is_step()).expect("it waits");
+    let (until, timer) = step.waits().next().expect("a timer");
+    world.client(events::event("build.finished", "{}")).expect("published");
+    pay(&mut world);
+
+    world.now = until.0;
+    world.scheduler(Request::WaitsOver(vec![(step.id, timer)])).expect("accepted");
+    while world.replica.left_over() {
+        world.scheduler(Request::Continue).expect("continued");
+    }
 
     assert_eq!((world.count(|it| it.name() == "TaskFailed"), world.open().len()), (0, 0));
 }
