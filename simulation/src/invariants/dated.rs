@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use escapement_base::identifier::{CommandId, ExecutionId, TaskId};
 use escapement_base::json::Json;
-use escapement_base::timestamp::Span;
+use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::dependencies::by_date::DateEvent;
+use escapement_domain::encoding::capability::Capability;
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::messages::event::Event;
-use escapement_domain::messages::record::Record;
+use escapement_domain::messages::record::{Record, RecordHeader};
 use escapement_domain::monitoring::ledger::Day;
 use escapement_domain::tasks::definition::Definition;
 use escapement_domain::tasks::sealed::Sealed;
@@ -30,7 +31,7 @@ pub struct Coverage {
 struct Run {
     task: TaskId,
     date: Day,
-    /// The sequence of the record that created or reopened it.
+    /// The sequence of the event that started it, or else of the record that created or reopened it.
     began: u64,
 }
 
@@ -48,8 +49,15 @@ struct Witness {
     opened: BTreeSet<(TaskId, Day)>,
     /// The tasks that a rerun has yet to start, with its command and the tasks that they need.
     pending: BTreeMap<(TaskId, Day), (CommandId, BTreeSet<TaskId>)>,
-    /// The sequence and the date of each published event.
-    events: Vec<(u64, String)>,
+    /// The sequence, the time and the date of each published event that has a date.
+    events: Vec<(u64, Timestamp, String)>,
+    /// The sequence of each published event.
+    publications: BTreeMap<CommandId, u64>,
+    format: u8,
+    /// The runs that were created in a format in which they may miss events.
+    lossy_runs: BTreeSet<ExecutionId>,
+    /// The record that opened each step that waits.
+    wait_headers: BTreeMap<ExecutionId, RecordHeader>,
     coverage: Coverage,
     violations: Vec<Violation>,
 }
@@ -89,19 +97,31 @@ impl Witness {
             Event::TaskCreated { task, definition, .. } => {
                 self.definitions.extend(definition.open_definition().ok().map(|it| (*task, it)));
             }
-            Event::EventPublished { payload, .. } => {
-                self.events
-                    .extend(text_at(Some(payload), "/date").map(|date| (record.header.sequence, date)));
+            Event::FormatAdopted(version, _) => self.format = *version,
+            Event::EventPublished { event, payload, .. } => {
+                let RecordHeader { sequence, at, .. } = record.header;
+                self.events.extend(text_at(Some(payload), "/date").map(|date| (sequence, at, date)));
+                self.publications.insert(*event, sequence);
             }
             Event::TaskScheduled { execution, occurrence: Occurrence::Step { run, step: 0, .. }, .. } => {
                 self.waits.insert(*execution, *run);
+                self.wait_headers.insert(*execution, record.header.clone());
             }
             Event::TaskScheduled { execution, .. } if execution.is_step() => {}
             Event::TaskScheduled { task, execution, occurrence, scheduled_at, binding, .. } => {
                 let start = self.definitions.get(task).map_or(0, Definition::day_starts_at);
                 let date =
                     occurrence.date().unwrap_or(Day::in_utc(scheduled_at.minus(Span::seconds(start.into()))));
-                self.runs.insert(*execution, Run { task: *task, date, began: record.header.sequence });
+                let began = match occurrence {
+                    Occurrence::Event(event) if let Some(sequence) = self.publications.get(event) => {
+                        *sequence
+                    }
+                    _ => record.header.sequence,
+                };
+                self.runs.insert(*execution, Run { task: *task, date, began });
+                if !Capability::QueuedWaits.is_in(self.format) {
+                    self.lossy_runs.insert(*execution);
+                }
                 self.check_start(*task, date, *occurrence);
                 if occurrence.date().is_some() {
                     self.check_join(*task, date, binding.as_ref().and_then(|it| it.parameters.as_ref()));
@@ -114,6 +134,7 @@ impl Witness {
                 run.began = record.header.sequence;
             }
             Event::TaskCompleted { execution, result, .. } => self.read_success(*execution, result.as_ref()),
+            Event::TaskFailed { execution, .. } => self.check_timeout(*execution, &record.header),
             event if let Some(DateEvent::RerunStarted { command, rerun, entries }) = event.date_event() => {
                 for entry in entries {
                     self.successes.remove(&(entry.task, rerun.date));
@@ -174,7 +195,7 @@ impl Witness {
             Some(Wait::Event { .. }) => {
                 let text = date.to_string();
                 text_at(result, "/payload/date").as_ref() == Some(&text)
-                    && self.events.iter().any(|(sequence, own)| *sequence > began && *own == text)
+                    && self.events.iter().any(|(sequence, _, own)| *sequence > began && *own == text)
             }
             _ => return,
         };
@@ -182,6 +203,25 @@ impl Witness {
         self.require("same-date", is_own, || {
             format!("the wait {execution} passed without an outcome for {date}")
         });
+    }
+
+    /// A wait for an event fails only if none came for its date in time.
+    fn check_timeout(&mut self, step: ExecutionId, failed: &RecordHeader) {
+        let Some((run, opened)) = self.waits.get(&step).zip(self.wait_headers.get(&step)) else { return };
+        // Times cannot be compared across a correction of the clock.
+        if self.lossy_runs.contains(run) || opened.corrections != failed.corrections {
+            return;
+        }
+        let Some(&Run { task, date, began }) = self.runs.get(run) else { return };
+        let Some(Wait::Event { within, .. }) = self.definitions[&task].action.steps()[0].wait() else {
+            return;
+        };
+
+        let until = opened.at.plus(*within);
+        let text = date.to_string();
+        let has_come =
+            self.events.iter().any(|(sequence, at, own)| *sequence > began && *at <= until && *own == text);
+        self.require("event-received", !has_come, || format!("the wait {step} missed an event for {date}"));
     }
 
     fn check_end(&mut self) {
