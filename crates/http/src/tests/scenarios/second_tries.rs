@@ -154,6 +154,35 @@ fn a_corrected_run_keeps_its_successes_and_asks_for_its_approval_again() {
 }
 
 #[test]
+fn a_retry_of_an_older_version_sets_no_value_that_the_task_has_withdrawn() {
+    let api = Client::start();
+    let offering = |parameters: Value| {
+        let mut definition = release(&["deploy"]);
+        definition["parameters"] = parameters;
+        definition
+    };
+    let region = json!({ "enum": ["eu", "us", "asia"], "default": "eu" });
+    let task = api.create_id(&offering(json!({ "region": region, "note": { "default": "" } })));
+    let id = run(&api, &task);
+    fail_at_deploy(&api, &id, &[]);
+    replace(&api, &task, &offering(json!({ "region": { "enum": ["asia"], "default": "asia" } })));
+
+    for path in [format!("/api/runs/{id}/retry"), format!("/api/executions/{id}/retry")] {
+        for (body, pointer) in [
+            (json!({ "parameters": { "region": "us" } }), "/parameters/region"),
+            (json!({ "unset": ["region"] }), "/parameters/region"),
+            (json!({ "parameters": { "note": "again" } }), "/parameters/note"),
+        ] {
+            assert_eq!(api.post(&path, &body).problem(422, "invalid"), [pointer]);
+        }
+    }
+
+    retry(&api, &id, Value::Null).expect(202);
+    fail_at_deploy(&api, &id, &[]);
+    retry(&api, &id, json!({ "parameters": { "region": "asia" } })).expect(202);
+}
+
+#[test]
 fn an_approval_that_is_asked_for_again_reads_the_results_of_kept_steps() {
     let api = Client::start();
     let mut definition = release(&["build", "gate", "deploy"]);

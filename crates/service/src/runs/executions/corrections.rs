@@ -16,6 +16,7 @@ use escapement_domain::tasks::action::Action;
 use escapement_domain::tasks::parameter_kinds::{ParameterKind, keeping_execution};
 use escapement_domain::tasks::parameters::{Parameter, by_name};
 use escapement_domain::tasks::sealed::Sealed;
+use escapement_domain::tasks::state::Task;
 use escapement_formats::json::{self, Field, Fields, ValidationError, ValidationErrors, read, shown};
 use utoipa::ToSchema;
 
@@ -132,6 +133,28 @@ impl RetryCorrection {
         validated(declared, special).map(drop).map_err(|faults| ServiceError::Invalid { faults })
     }
 
+    /// Checks the values that it sets in a run with the `declared` parameters against the task's current ones. Otherwise a
+    /// retry could choose a value that no start accepts any more.
+    fn check_current(&self, declared: &BTreeMap<String, Parameter>, task: &Task) -> Result<(), ServiceError> {
+        let current = task.definition.open_definition()?.parameters;
+        let mut values = self.parameters.clone();
+        // To remove a value is to choose the default of the run's definition.
+        for name in &self.unset {
+            if let Some(former) = declared.get(name)
+                && let Some(default) = &former.default
+                && current.get(name).is_none_or(|it| it.schema != former.schema)
+            {
+                values.insert(name.clone(), Json::Plain(default.clone()));
+            }
+        }
+
+        let Err(mut faults) = validated(&current, values) else { return Ok(()) };
+        for fault in &mut faults {
+            fault.detail.push_str(" (a new value must also fit the task's current definition)");
+        }
+        Err(ServiceError::Invalid { faults })
+    }
+
     pub(super) fn of_sealed(stored: &Sealed) -> Option<Self> {
         read::document(json::parse(stored.open().ok()?).ok()?, Self::read).ok()
     }
@@ -206,6 +229,9 @@ impl ExecutionService<'_> {
                 }
             }
             values.extend(validated(&declared, correction.parameters.clone()).map_err(invalid)?);
+            if let Some(task) = self.find_task(caller.tenant(), row.task).filter(|it| it.version != version) {
+                correction.check_current(&declared, &task)?;
+            }
             given.extend(correction.parameters.keys().map(|name| Arc::from(name.as_str())));
         }
         self.drop_former_defaults(row, &declared, &mut values).await?;
