@@ -268,8 +268,8 @@ impl<'a> TaskService<'a> {
         // An invalid task is not among the planned ones, so the others would be compared with its stored version.
         if errors.is_empty() {
             let planned = crate::tasks::date_checks::planned_tasks(&items);
-            let written = items.iter().filter_map(|(pointer, change)| Some((pointer, change.definition()?)));
-            let found = written.flat_map(|(pointer, it)| self.relation_errors(caller, it, &planned, pointer));
+            let written = items.iter().filter_map(|(at, it)| Some((at, Some(it.task()), it.definition()?)));
+            let found = written.flat_map(|(at, id, it)| self.relation_errors(caller, id, it, &planned, at));
             let saved: BTreeSet<_> = ids.iter().chain(request.delete.keys()).collect_tree();
             let stale = items.iter().filter_map(|(pointer, change)| {
                 self.stale_zone_error(caller, change.task(), &planned, &|id| saved.contains(&id), pointer)

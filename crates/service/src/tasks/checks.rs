@@ -107,7 +107,7 @@ impl<'a> TaskService<'a> {
             errors.extend(id.and_then(|id| self.stale_zone_error(caller, id, &planned, &|_| false, pointer)));
         }
         if occasion == Occasion::Save {
-            errors.extend(self.relation_errors(caller, &checked.definition, &planned, pointer));
+            errors.extend(self.relation_errors(caller, id, &checked.definition, &planned, pointer));
         }
         point_into(node, pointer, &mut errors);
         if errors.is_empty() { Ok(checked) } else { Err(errors) }

@@ -11,12 +11,17 @@ use escapement_domain::tasks::listening::Listening;
 use escapement_domain::workflows::{Approval, Step};
 use escapement_formats::json::ValidationError;
 use escapement_schedule::FindCalendar;
-use escapement_task_files::tasks::{errors_among_others, placed_calls};
+use escapement_task_files::tasks::{
+    errors_among_others, fleets_of, placed_calls, repeated_fleet_error, repeats_fleet,
+};
 
 use super::TaskService;
 use crate::context::caller::Caller;
 use crate::context::setting_rights::{has_all, label_list};
 use crate::tasks::date_checks::PlannedTasks;
+
+/// The direct and indirect callers of a task that are searched for a rollout.
+const CALLERS_MAX: usize = 1_000;
 
 /// Returns a task's definition, if it exists.
 type FindTask<'a> = &'a dyn Fn(TaskId) -> Option<Definition>;
@@ -70,10 +75,12 @@ fn leads_to_approval(step: &Step, test: fn(&Approval) -> bool, find: FindTask<'_
 }
 
 impl TaskService<'_> {
-    /// The errors of the definition at `pointer`, with the tasks as they will be after the `planned` changes.
+    /// The errors of the definition at `pointer`, with the tasks as they will be after the `planned` changes. A task that
+    /// is created by itself has no `id` yet.
     pub(super) fn relation_errors(
         self,
         caller: &Caller,
+        id: Option<TaskId>,
         definition: &Definition,
         planned: &PlannedTasks<'_>,
         pointer: &str,
@@ -86,6 +93,11 @@ impl TaskService<'_> {
         let hooks = if has_steps { self.anonymous_hooks(caller) } else { Vec::new() };
         let find_calendar = |name: &str| self.schedule_service().stored_calendar(caller, name);
         let mut errors = relation_errors(definition, &find, &find_calendar, &hooks);
+        if let Some(rollout) = id.and_then(|id| self.repeating_rollout(caller, id, planned, &find)) {
+            let field = if definition.hosts.is_some() { "/hosts" } else { "/action/steps" };
+            let detail = repeated_fleet_error(rollout.name.unscoped(), definition.name.unscoped());
+            errors.push(ValidationError { pointer: field.into(), detail });
+        }
 
         for (place, name) in definition.notify.iter().enumerate() {
             let detail = match self.notification_labels(caller.tenant(), name) {
@@ -103,6 +115,49 @@ impl TaskService<'_> {
         }
         errors.iter_mut().for_each(|error| error.pointer.insert_str(0, pointer));
         errors
+    }
+
+    /// A stored rollout that calls a task, directly or not, and would repeat its work on all hosts for each host.
+    fn repeating_rollout(
+        self,
+        caller: &Caller,
+        task: TaskId,
+        planned: &PlannedTasks<'_>,
+        find: FindTask<'_>,
+    ) -> Option<Definition> {
+        let tenant = self.tenant_number(caller.tenant())?;
+        let callers_of = |called: TaskId| -> Vec<TaskId> {
+            self.deps
+                .replica
+                .read(|state| state.calling_tasks(tenant, called).take(CALLERS_MAX).map(|it| it.id).collect())
+        };
+        let mut pending = Vec::from_iter(callers_of(task).into_iter().map(|id| (id, task)));
+        if pending.is_empty() {
+            return None;
+        }
+        let fleets = fleets_of(task, find);
+        if fleets.is_empty() {
+            return None;
+        }
+
+        let mut seen = BTreeSet::new();
+        for _ in 0..CALLERS_MAX {
+            let (id, called) = pending.pop()?;
+            let Some(definition) = find(id) else { continue };
+            let calls = Vec::from_iter(
+                placed_calls(&definition).map(|(_, call)| call).filter(|it| it.task == called),
+            );
+            // A rollout that the same request saves reports its own calls.
+            if !planned.contains_key(&id)
+                && calls.iter().any(|call| repeats_fleet(&definition, call, &fleets))
+            {
+                return Some(definition);
+            }
+            if !calls.is_empty() && seen.insert(id) {
+                pending.extend(callers_of(id).into_iter().map(|outer| (outer, id)));
+            }
+        }
+        None
     }
 
     /// Whether a step is an approval that passes `test`, or leads to one through calls.

@@ -72,6 +72,7 @@ pub fn errors_among_others(
         }
     }
     errors.extend(super::call_values::call_errors(definition, find_task));
+    errors.extend(super::fleet_calls::errors(definition, find_task));
     errors
 }
 

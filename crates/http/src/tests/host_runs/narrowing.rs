@@ -111,6 +111,39 @@ async fn a_start_is_refused_if_a_call_or_a_step_could_reach_a_host_that_it_leave
 }
 
 #[actix_web::test]
+async fn a_rollout_cannot_call_a_task_that_runs_on_each_of_its_hosts() {
+    let api = Api::start();
+    let on_each = |role: &str| {
+        let hosts = json!({ "match": { "role": role }, "run": "each" });
+        json!({ "name": role, "parameters": { "host": { "default": "" } }, "hosts": hosts, "action": program() })
+    };
+    let rollout = |name: &str, call: Value| {
+        let hosts = json!({ "match": { "role": "web" }, "run": "each", "batch": 2 });
+        let steps = json!({ "first": { "action": program() }, "second": { "call": call } });
+        json!({ "name": name, "hosts": hosts, "steps": steps })
+    };
+    let calling =
+        |name: &str, task: &str| json!({ "name": name, "steps": { "a": { "call": { "task": task } } } });
+    api.create(on_each("web")).await;
+    let balancers = api.create(on_each("balancer")).await;
+    api.create(calling("via-web", "web")).await;
+    api.create(calling("via-balancer", "balancer")).await;
+
+    for task in ["web", "via-web"] {
+        let refusal =
+            api.post("/api/scheduled-tasks", &rollout("twice", json!({ "task": task }))).await.expect(422);
+        assert_eq!(refusal["errors"][0]["pointer"], "/steps/second/call/task");
+    }
+    api.create(rollout("told", json!({ "task": "web", "parameters": { "host": "{{matrix.host}}" } }))).await;
+    api.create(rollout("apart", json!({ "task": "via-balancer" }))).await;
+
+    let path = format!("/api/scheduled-tasks/{}", text(&balancers, "id"));
+    let moved = with(on_each("web"), json!({ "name": "balancer" }));
+    let refusal = api.send_as_admin(ApiRequest::of(Method::PUT, &path).json(&moved)).await.expect(422);
+    assert_eq!(refusal["errors"][0]["pointer"], "/hosts");
+}
+
+#[actix_web::test]
 async fn each_job_of_a_bulk_start_has_its_own_hosts() {
     let (api, task) = fleet(json!({}), program()).await;
     let path = format!("/api/scheduled-tasks/{task}/runs");
