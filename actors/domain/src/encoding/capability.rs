@@ -158,6 +158,8 @@ capabilities! {
     BackfillTurns = 26,
     /// An occurrence that the misfire policy catches up waits for its turn, instead of being skipped for an overlap.
     CatchUpTurns = 26,
+    /// A host for which a rollout has waited in vain has not begun, also if its first step would have run on it.
+    UnbegunHosts = 26,
     /// An operator can skip a step, and a run fails if it keeps a skip whose cause is gone.
     StepSkips = 26,
     /// A bulk operation can tell running workflows from those whose open steps all wait.

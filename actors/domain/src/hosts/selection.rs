@@ -31,6 +31,8 @@ pub struct Hosts {
 impl Hosts {
     /// The default `wait` with `run: each`, so that one dead host cannot keep a run open for ever.
     pub(crate) const WAIT_OF_EACH: Span = Span::hours(1);
+    /// Begins the error of the first step of a rollout's host that was unavailable.
+    pub const NOT_STARTED: &'static str = "not started";
 
     /// Whether each host gets its own execution.
     #[must_use]

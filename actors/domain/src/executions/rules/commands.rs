@@ -141,6 +141,7 @@ impl ApplyContext<'_> {
                 self.end_delay(&open);
             } else if matches!(wait, Wait::Retry { .. }) || !self.replica.are_timeouts_suspended(&open) {
                 let event = self.replica.as_end_of_wait(&open, event, self.at);
+                let event = self.replica.as_absence(&open, event, self.at);
                 self.record(open.tenant, self.as_missed_ping(open.tenant, event));
                 self.continue_after(&open);
             }

@@ -343,7 +343,9 @@ impl GiveUpCause {
             Self::FilterFailed { .. } => "the task's filter could not be evaluated for the event",
             Self::StepFailed { .. } => "a step of the workflow failed",
             Self::HostUnavailable { .. } => "its host was offline, drained or unknown (if_offline: fail)",
-            Self::HostWait { .. } => "its host was offline, drained or busy for too long (hosts.wait)",
+            Self::HostWait { .. } => {
+                "its host was offline, drained or busy until the wait for it ended or the next run was due"
+            }
             Self::Rejected { .. } => "the approval was rejected",
             Self::ApprovalExpired { .. } => "nobody decided before the approval expired (expires)",
             Self::NoPing { .. } => "the monitored job sent no ping in time",

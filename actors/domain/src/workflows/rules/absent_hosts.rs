@@ -1,4 +1,6 @@
 //! Applies `if_offline` to a rollout's host before a first step that runs elsewhere, which would drain a host that cannot be upgraded.
+//!
+//! Invariant: a host for which its first step waits in vain counts as failed, and runs no step when it returns.
 
 use std::sync::Arc;
 
@@ -8,9 +10,10 @@ use escapement_base::timestamp::{Span, Timestamp};
 
 use super::moves::ended_without_worker;
 use super::run::WorkflowRun;
+use crate::encoding::capability::Capability;
 use crate::executions::failure::FailureClass;
 use crate::executions::state::{Execution, Occurrence};
-use crate::hosts::{AgentEvent, IfOffline};
+use crate::hosts::{AgentEvent, Hosts, IfOffline};
 use crate::messages::event::{Event, GiveUpCause};
 use crate::state::ClusterState;
 use crate::state::apply::ApplyContext;
@@ -41,6 +44,21 @@ impl ClusterState {
         let (_, wait) = self.absence(self.workflow_run(run)?, item, host)?;
         Some((host.clone(), open.fired_at.plus(wait)))
     }
+
+    /// Replaces the timeout of a step that has waited for a rollout's host which has not begun.
+    pub(crate) fn as_absence(&self, open: &Execution, event: Event, now: Timestamp) -> Event {
+        if matches!(event, Event::TaskTimedOut { cause: GiveUpCause::HostWait { .. }, .. })
+            && self.supports(Capability::UnbegunHosts)
+            && open.failures == 0
+            && open.losses == 0
+            && let Occurrence::Step { run, item: Some(item), .. } = open.occurrence
+            && let Some(host) = &open.options().rollout_host
+            && self.workflow_run(run).is_some_and(|run| self.absence(run, item, host).is_some())
+        {
+            return failed_for_absence(open.task, open.id, host, now);
+        }
+        event
+    }
 }
 
 impl ApplyContext<'_> {
@@ -68,7 +86,7 @@ impl ApplyContext<'_> {
 
 /// The failure's class keeps `allow_failure` from covering it.
 pub(super) fn failed_for_absence(task: TaskId, execution: ExecutionId, host: &str, now: Timestamp) -> Event {
-    let error = format!("not started, because `{host}` is offline, drained or no longer selected");
+    let error = format!("{}, because `{host}` is offline, drained or no longer selected", Hosts::NOT_STARTED);
     let ended = ended_without_worker(now, now, Some((FailureClass::Inputs, error)));
     Event::TaskFailed {
         task,

@@ -102,6 +102,7 @@ impl ApplyContext<'_> {
                     cause: GiveUpCause::HostWait { since: Since },
                 },
             };
+            let event = self.replica.as_absence(&open, event, self.at);
             self.record(open.tenant, event);
             self.continue_after(&open);
         }

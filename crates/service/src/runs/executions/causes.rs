@@ -12,6 +12,7 @@ use escapement_domain::executions::error_line::ErrorLine;
 use escapement_domain::executions::failure::FailureClass;
 use escapement_domain::executions::progress;
 use escapement_domain::executions::state::{CancelCause, Occurrence, Status};
+use escapement_domain::hosts::Hosts;
 use escapement_domain::messages::event::{GiveUpCause, SkipReason};
 use escapement_domain::workflows::Workspace;
 use escapement_domain::workflows::{Plan, item_label};
@@ -112,12 +113,16 @@ pub(crate) fn lacked_host(row: &ExecutionRow) -> bool {
     )
 }
 
-/// Whether a step could not start for lack of a valid value, its workspace or an approval.
+/// Whether a step could not start for lack of a valid value, its workspace, an approval or its rollout's host.
 pub(crate) fn lacked_inputs(row: &ExecutionRow) -> bool {
     // Only an attempt has a failure class.
     let without_attempt = row.reason == Some(Reason::GivenUp(GiveUpCause::NotRetried))
         && (row.attempts.is_empty() || row.error.as_ref().is_some_and(|it| it.starts_with(Workspace::LOST)));
-    without_attempt || row.attempts.last().is_some_and(|it| it.failure == Some(FailureClass::Inputs))
+    let is_absent = matches!(row.reason, Some(Reason::GivenUp(GiveUpCause::HostUnavailable { .. })))
+        && row.error.as_ref().is_some_and(|it| it.starts_with(Hosts::NOT_STARTED));
+    without_attempt
+        || is_absent
+        || row.attempts.last().is_some_and(|it| it.failure == Some(FailureClass::Inputs))
 }
 
 /// What went wrong with an execution, or why it did not run.

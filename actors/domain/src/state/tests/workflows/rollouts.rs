@@ -2,7 +2,8 @@
 
 use super::super::agents::{each, on, one, succeeded};
 use super::*;
-use crate::hosts::{BatchSize, Hosts, IfOffline};
+use crate::hosts::instance::InstanceRequest;
+use crate::hosts::{AgentRequest, BatchSize, Hosts, IfOffline};
 use crate::starts::{NewJob, StartRequest};
 use crate::tasks::action::ProcessAction;
 use crate::workflows::{HostOrder, KeptRollout, Plan};
@@ -93,6 +94,39 @@ fn an_unavailable_host_is_not_drained() {
 
         assert!(world.open().iter().all(|open| open.grant().is_none()));
         assert_eq!(status_of_last(&world, TASK), expected);
+    }
+}
+
+#[test]
+fn a_host_that_is_given_up_before_its_first_step_fails_and_runs_no_handler() {
+    let on_agent = |name: &str, needs: &[&str]| Step {
+        work: StepWork::Action(Action::Process(ProcessAction::new("/bin/service"))),
+        ..step(name, needs)
+    };
+    let mut stop = on_agent("stop", &[]);
+    stop.options.change(|options| options.allows_failure = true);
+    let action = workflow(vec![stop, Step { when: When::Failed, ..on_agent("kill", &["stop"]) }]).action;
+    let definition = Definition { action, overlap: Overlap::QueueOne, ..rollout(1) };
+
+    for (format, is_stalled) in [(25, false), (25, true), (26, false), (26, true)] {
+        let mut world = in_format(format, || World::with_agents("a", &definition));
+        world.connect("a", false);
+        let run = world.run_patch();
+        if is_stalled {
+            world.run_patch();
+            world.observe(AgentRequest::Instance(InstanceRequest::EndStalls(vec![run]), Since));
+        } else {
+            let queued = world.open_step(&on_host("stop", "a"));
+            let (until, wait) = queued.waits().next().expect("it waits for its host");
+            world.now = until.0;
+            world.scheduler(Request::WaitsOver(vec![(queued.id, wait)])).expect("accepted");
+        }
+        while world.replica.left_over() {
+            world.scheduler(Request::Continue).expect("accepted");
+        }
+
+        assert_eq!(open(&world).contains("kill:a"), format == 25, "stalled: {is_stalled}");
+        assert_eq!(status_of_last(&world, TASK), (format == 26).then_some(Status::Failed));
     }
 }
 
