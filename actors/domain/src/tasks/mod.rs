@@ -21,6 +21,7 @@ pub mod inputs;
 pub mod listening;
 mod misfire;
 pub mod name;
+pub mod open_failures;
 pub mod parameter_kinds;
 pub mod parameters;
 pub mod plan;

@@ -12,6 +12,7 @@ use escapement_base::{enum_names, sparse};
 use serde::{Deserialize, Serialize};
 
 use super::clock_skew::ClockSkew;
+use super::open_failures::OpenFailures;
 use super::scheduling_rules::{SchedulingRules, Timing};
 use super::sealed::Sealed;
 use crate::encoding::capability::Capability;
@@ -110,10 +111,13 @@ pub struct Carryover {
     pub latest_run: Option<ExecutionId>,
     /// The task's quarantined test cases and excluded runs.
     pub exemptions: Exemptions,
+    /// The failures that no success has made up for, if the task runs on demand.
+    #[serde(with = "Since::<26>")]
+    pub open_failures: Option<Box<OpenFailures>>,
 }
 
 sparse! {
-    Carryover { watermarks: None, latest_run: None, exemptions: Exemptions::NONE }
+    Carryover { watermarks: None, latest_run: None, exemptions: Exemptions::NONE, open_failures: None }
 }
 
 /// The duration and reason of a task's pause.
@@ -273,7 +277,7 @@ impl Task {
     /// Whether the task is failing, has paused itself, or had its last execution cancelled or skipped.
     pub(crate) fn is_troubled(&self) -> bool {
         let is_dropped = |last: LastExecution| matches!(last.status, Status::Cancelled | Status::Skipped);
-        self.failures > 0
+        self.is_failing()
             || matches!(self.paused, Some(PauseCause::Failures { .. }))
             || self.activity.last_execution.is_some_and(is_dropped)
     }

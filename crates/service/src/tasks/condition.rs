@@ -37,7 +37,7 @@ pub struct TaskCondition {
 
 impl TaskCondition {
     pub(super) fn of(task: &Task, state: &ClusterState) -> Self {
-        let mut condition = Self { is_failing: task.failures > 0, ..Self::default() };
+        let mut condition = Self { is_failing: task.is_failing(), ..Self::default() };
         for open in open_work(task, state) {
             match open.stage {
                 Stage::Running(_) => condition.is_running = true,

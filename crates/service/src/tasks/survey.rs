@@ -255,7 +255,7 @@ impl<'a> TaskService<'a> {
         let slots = self.deps.replica.read(|state| state.tasks().clone());
         for batch in slots.chunks().chunks(ITEMS_PER_TURN).take(CHUNKS_MAX / ITEMS_PER_TURN) {
             for chunk in batch {
-                for task in chunk.troubled().filter(|task| task.failures > 0 && task.tenant == tenant) {
+                for task in chunk.troubled().filter(|task| task.is_failing() && task.tenant == tenant) {
                     if limit == 0 {
                         return false;
                     }

@@ -184,7 +184,13 @@ impl ClusterState {
         self.backfill_execution_ended(open.occurrence);
         self.end_in_chain(&open, status, result_in(&record.event), record.header.sequence);
         self.publications.ended(open.occurrence);
+        let has_roles = self.supports(Capability::RunRoles);
         let Some(task) = self.tasks.get_mut(open.slot).filter(|task| task.id == open.task) else { return };
+        let ended =
+            LastExecution { id, status, scheduled_at: open.scheduled_at, finished_at: record.header.at };
+        if has_roles && !task.rules.ignores(open.role()) {
+            task.note_outcome(&open, ended);
+        }
         match status {
             _ if task.rules.ignores(open.role()) => {}
             Status::Succeeded => task.failures = 0,
@@ -196,9 +202,7 @@ impl ClusterState {
             if activity.open.is_empty() {
                 activity.open = Vec::new();
             }
-            let scheduled_at = open.scheduled_at;
-            let finished_at = record.header.at;
-            activity.last_execution = Some(LastExecution { id, status, scheduled_at, finished_at });
+            activity.last_execution = Some(ended);
         });
     }
 }

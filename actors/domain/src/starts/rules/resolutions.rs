@@ -28,21 +28,19 @@ impl ApplyContext<'_> {
 }
 
 impl ClusterState {
-    /// Ends a task's series of failures if its last run is resolved and was not scheduled. Such a run may have no verdict.
+    /// Ends a task's series of failures if its last failed run is resolved and was not scheduled. Such a run may have no verdict.
     pub(crate) fn acknowledge_failures(&mut self, tenant: TenantId, id: TaskId, at: Timestamp) {
         let Some(task) = self.task(tenant, id) else { return };
         let slot = task.slot;
-        let is_resolved = task.activity.last_execution.is_some_and(|last| {
-            last.status.is_failure()
-                && last.scheduled_at == at
-                && last.id != Occurrence::Scheduled(at).execution_id(id, at)
+        let is_resolved = task.last_failure().is_some_and(|last| {
+            last.scheduled_at == at && last.id != Occurrence::Scheduled(at).execution_id(id, at)
         });
 
         if is_resolved
             && self.supports(Capability::ResolvedRuns)
             && let Some(task) = self.tasks.get_mut(slot)
         {
-            task.failures = 0;
+            task.forget_failures();
         }
     }
 }

@@ -55,7 +55,7 @@ footprint! {
         flat: until;
     }
     Carryover, 64 {
-        heap: watermarks, exemptions;
+        heap: watermarks, exemptions, open_failures;
         flat: latest_run;
     }
     LentWindow, 32 {

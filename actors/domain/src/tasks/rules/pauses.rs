@@ -93,7 +93,7 @@ impl ClusterState {
         task.updated_at = at;
         if cause.is_none() {
             // Resuming a task acknowledges its failures.
-            task.failures = 0;
+            task.forget_failures();
             // Until every member can store this field, all of them settle paused occurrences without it.
             if Capability::HistoryFields.is_in(self.format) {
                 task.activity.change(|activity| activity.resumed_at = resumed_at);

@@ -241,5 +241,6 @@ fn on_demand_an_extra_success_ends_only_an_incident_of_extra_failures() {
     ] {
         run_with_ref(&api, &task, value, succeeds);
         assert_eq!(incidents(&api).len(), open, "{value} {succeeds}");
+        assert_eq!(api.list("/api/problems").len(), open, "{value} {succeeds}");
     }
 }

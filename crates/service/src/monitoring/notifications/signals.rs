@@ -346,7 +346,7 @@ impl<'a> Translator<'a> {
                 if lateness > Span::seconds(1) { Span::seconds(lateness.0 / 1_000) } else { lateness };
             let reason = format!("it started {rounded} after its scheduled time").into();
             self.problem(record, subject, Detail { event: LATE.into(), reason, ..self.detail(record) }, true);
-        } else if self.has_incident(&subject) && self.may_end(&subject, &row, record.header.at).await {
+        } else if self.has_incident(&subject) && self.may_end(&subject, &row).await {
             let detail = Detail { event: ON_TIME.into(), ..self.detail(record) };
             self.clear(record, subject, detail, self.rule.notifies_on(RECOVERED));
         }

@@ -32,6 +32,8 @@ const SUCCESSES_MAX: usize = 100;
 struct Suspect {
     name: String,
     has_failed: bool,
+    /// Its latest failure, if the state still has it.
+    failure: Option<LastExecution>,
     last: Option<LastExecution>,
     /// Since when it has been paused, and after how many failures.
     automatic_pause: Option<(Timestamp, u32)>,
@@ -68,15 +70,16 @@ impl TaskScan {
             }
             _ => None,
         };
-        let is_suspect = task.failures > 0
+        let is_suspect = task.is_failing()
             || automatic_pause.is_some()
             || last.is_some_and(|last| was_dropped(task.id, last, now))
             || health.tasks.contains_key(&task.id)
             || health.left_out.contains_key(&task.id);
         if is_suspect {
             let name = caller.name_by_id(state, task.tenant, task.id);
-            let has_failed = task.failures > 0;
-            let suspect = Suspect { name, has_failed, last, automatic_pause, has_disabled_owner };
+            let has_failed = task.is_failing();
+            let failure = task.last_failure();
+            let suspect = Suspect { name, has_failed, failure, last, automatic_pause, has_disabled_owner };
             self.suspects.insert(task.id, suspect);
         }
     }
@@ -314,7 +317,7 @@ impl ProblemService<'_> {
     ) -> Option<Problem> {
         // The last execution may be a later skip, so a resolution is compared with the failure itself.
         let failure =
-            if suspect.has_failed { self.latest_failure(caller, task, suspect.last).await } else { None };
+            if suspect.has_failed { self.latest_failure(caller, task, suspect.failure).await } else { None };
         let has_failed = suspect.has_failed && !standing.has_resolved(failure.or(suspect.last));
         let newest = standing.problem();
         if !has_failed && newest.is_none() && suspect.automatic_pause.is_none() {
@@ -357,7 +360,11 @@ impl ProblemService<'_> {
             remedies.push(Remedy::of("read its output", &["logs", &id]));
             if !standing.open.iter().any(|entry| entry.execution(task) == Some(row.id)) {
                 remedies.push(Remedy::of("run it again", &["execution", "retry", &id]));
-                if kind == ProblemKind::Failed && standing.open.is_empty() && suspect.last == failure {
+                if kind == ProblemKind::Failed
+                    && standing.open.is_empty()
+                    && failure.is_some()
+                    && suspect.failure == failure
+                {
                     let at = row.scheduled_at.to_string();
                     remedies.push(Remedy::of(
                         Remedy::CLOSE,
@@ -414,10 +421,10 @@ impl ProblemService<'_> {
         self,
         caller: &Caller,
         task: TaskId,
-        last: Option<LastExecution>,
+        known: Option<LastExecution>,
     ) -> Option<LastExecution> {
-        if last.is_some_and(|last| last.status.is_failure()) {
-            return last;
+        if known.is_some() {
+            return known;
         }
         // The caller's first read was linearizable.
         let caller = Caller { consistency: crate::Consistency::Local, ..caller.clone() };

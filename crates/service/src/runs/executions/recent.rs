@@ -56,7 +56,7 @@ impl<'a> ExecutionService<'a> {
             if found.len() == limit {
                 break;
             }
-            let fails = |task| self.find_task(caller.tenant(), task).is_some_and(|task| task.failures > 0);
+            let fails = |task| self.find_task(caller.tenant(), task).is_some_and(|task| task.is_failing());
             if seen.insert(task) && self.reaches_task(caller, task) && fails(task) {
                 found.extend(self.deps.read_models.execution(tenant, execution)?);
             }

@@ -64,7 +64,7 @@ impl<'a> LedgerService<'a> {
         }
     }
 
-    /// The task's last run, if it has failed, has this scheduled time and is no occurrence.
+    /// The task's last failed run, if it has this scheduled time and is no occurrence.
     fn failed_run(
         self,
         caller: &Caller,
@@ -72,8 +72,8 @@ impl<'a> LedgerService<'a> {
         at: Timestamp,
     ) -> Result<Option<LastExecution>, ServiceError> {
         let is_listed = self.read(caller.tenant(), |reader| reader.entry(id, at))?.flatten().is_some();
-        let last = self.find_task(caller.tenant(), id).and_then(|task| task.activity.last_execution);
-        Ok(last.filter(|last| !is_listed && last.status.is_failure() && last.scheduled_at == at))
+        let last = self.find_task(caller.tenant(), id).and_then(|task| task.last_failure());
+        Ok(last.filter(|last| !is_listed && last.scheduled_at == at))
     }
 
     async fn resolve_run(
@@ -84,7 +84,7 @@ impl<'a> LedgerService<'a> {
         reason: &str,
     ) -> Result<Entry, ServiceError> {
         self.require(Capability::ResolvedRuns, "resolving a run that was not scheduled").await?;
-        if self.find_task(caller.tenant(), task).is_some_and(|task| task.failures > 0) {
+        if self.find_task(caller.tenant(), task).is_some_and(|task| task.is_failing()) {
             let request =
                 Request::Resolve { task, at: run.scheduled_at, reason: reason.into(), since: Since };
             self.execute(caller, Intent::Shared(request)).await?;

@@ -192,3 +192,36 @@ fn a_retry_keeps_the_steps_that_no_clean_up_can_have_undone() {
         assert_eq!(kept.outcomes.len(), expected, "step {step}: {status:?}");
     }
 }
+
+#[test]
+fn a_narrowed_success_ends_only_the_failures_of_runs_on_its_hosts() {
+    let mut world = World::with_agents("a b", &on(one()));
+
+    for (only, succeeds, is_failing) in [
+        (Some("a"), false, true),
+        (Some("b"), false, true),
+        (Some("a"), true, true),
+        (Some("b"), true, false),
+        (None, false, true),
+        (Some("a"), true, true),
+        (Some("b"), true, true),
+        (None, true, false),
+    ] {
+        let hosts = only.map(|host| Arc::new([host.into()].into()));
+        let jobs = vec![NewJob { hosts, ..NewJob::default() }];
+        world.client(StartRequest::Run { task: TASK, jobs, override_reason: None }.into()).expect("started");
+        let host = world.busy_hosts();
+        world.end_on(&host, if succeeds { succeeded() } else { failed() });
+        assert_eq!(world.task(TASK).is_failing(), is_failing, "{only:?} {succeeds}");
+    }
+
+    let jobs = vec![NewJob::default()];
+    world.client(StartRequest::Run { task: TASK, jobs, override_reason: None }.into()).expect("started");
+    let host = world.busy_hosts();
+    world.end_on(&host, failed());
+    let at = world.task(TASK).last_failure().expect("it has failed").scheduled_at;
+    world
+        .client(Request::Resolve { task: TASK, at, reason: "known".into(), since: Since })
+        .expect("resolved");
+    assert!(!world.task(TASK).is_failing());
+}

@@ -2,16 +2,11 @@
 //!
 //! Invariants: an extra run never ends the incident of a regular one. It opens one only if its task runs on demand.
 
-use escapement_base::timestamp::Timestamp;
-use escapement_domain::executions::state::Status;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::incident::{IncidentKind, Subject};
 
 use super::Translator;
-use crate::context::read_models::{ExecutionQuery, ExecutionRow};
-
-/// The latest failures that are searched for a regular one.
-const FAILURES_MAX: usize = 100;
+use crate::context::read_models::ExecutionRow;
 
 impl Translator<'_> {
     /// Whether a problem is that of an extra run that says nothing about its task.
@@ -24,31 +19,24 @@ impl Translator<'_> {
     }
 
     /// Whether a run may end an incident: it is regular, or the incident is only about extra runs.
-    pub(super) async fn may_end(&self, subject: &Subject, run: &ExecutionRow, now: Timestamp) -> bool {
+    pub(super) async fn may_end(&self, subject: &Subject, run: &ExecutionRow) -> bool {
         if run.role().is_regular() {
             return true;
         }
         if self.service.task_service().ignores_run(run) {
             return false;
         }
-        let Some((since, Some(latest))) = self.latest_problem(subject) else { return false };
+        // The list of problems has the same source.
+        if subject.kind == IncidentKind::Failure {
+            return self
+                .service
+                .find_task(self.caller.tenant(), run.task)
+                .is_none_or(|task| !task.is_failing());
+        }
+        let Some((_, Some(latest))) = self.latest_problem(subject) else { return false };
 
         // Jobs may be pruned within minutes, and their incident must still be able to end.
         let executions = self.service.execution_service();
-        if executions.execution(self.caller, latest).await.is_ok_and(|row| row.role().is_regular()) {
-            return false;
-        }
-        if subject.kind != IncidentKind::Failure {
-            return true;
-        }
-
-        let query = ExecutionQuery { task: subject.task, ..ExecutionQuery::newest(FAILURES_MAX) };
-        let failed = [Status::Failed, Status::TimedOut, Status::Lost];
-        let Ok(failures) = executions.executions_by_status(self.caller, &query, &failed).await else {
-            return false;
-        };
-        !failures.items.iter().any(|row| {
-            row.role().is_regular() && row.finished_at.is_some_and(|at| (since..=now).contains(&at))
-        })
+        !executions.execution(self.caller, latest).await.is_ok_and(|row| row.role().is_regular())
     }
 }

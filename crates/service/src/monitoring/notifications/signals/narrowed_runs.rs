@@ -53,7 +53,7 @@ impl Translator<'_> {
 
     /// Whether a successful run is extra, was narrowed, has skipped hosts, or has too few test cases.
     async fn is_partial(&self, subject: &Subject, run: &ExecutionRow, now: Timestamp) -> bool {
-        if !self.may_end(subject, run, now).await {
+        if !self.may_end(subject, run).await {
             return true;
         }
         if !matches!(subject.kind, IncidentKind::Failure | IncidentKind::Missed) {
@@ -67,10 +67,13 @@ impl Translator<'_> {
         {
             return true;
         }
-        // Among extra runs, a success on one host says nothing about the failure of another.
-        if run.options().hosts.is_some() && run.role().kind != RunKind::Declared {
-            return subject.kind == IncidentKind::Missed
-                || self.have_all_recovered(subject, now).await != Some(true);
+        if run.options().hosts.is_some() {
+            match run.role().kind {
+                RunKind::Regular | RunKind::Extra if subject.kind == IncidentKind::Missed => return true,
+                // Before format 26, a narrowed run is not extra, and the state does not know which hosts have failed.
+                RunKind::Regular => return self.have_all_recovered(subject, now).await != Some(true),
+                RunKind::Extra | RunKind::Declared => {}
+            }
         }
 
         // In doubt the incident ends, because a large fleet may never be complete.
