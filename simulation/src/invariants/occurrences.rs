@@ -13,6 +13,7 @@ use escapement_domain::executions::state::{CancelCause, Occurrence};
 use escapement_domain::messages::command::OccurrenceOverride;
 use escapement_domain::messages::event::{CorrectionEvent, Event, SkipReason};
 use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::open_failures::RunOrder;
 use escapement_domain::tasks::scheduling_rules::Timing;
 use escapement_schedule::trigger::Trigger;
 
@@ -38,6 +39,7 @@ pub(super) struct OpenWork {
     pub(super) has_started: bool,
     /// Whether it is the first run of an occurrence, or a step that needs only a worker.
     is_expected: bool,
+    order: RunOrder,
 }
 
 /// What is known about one task's occurrences.
@@ -56,8 +58,8 @@ pub(super) struct Truth {
     /// The occurrences that were skipped for an overlap, or superseded before they started.
     pub(super) overlaps: BTreeMap<Timestamp, WorkAhead>,
     pub(super) resolved: BTreeSet<Timestamp>,
-    /// The scheduled times of the unresolved runs of every kind that have failed since an occurrence last succeeded.
-    pub(super) failures: BTreeSet<Timestamp>,
+    /// The unresolved failed runs of every kind, until the success of an occurrence ends their failure.
+    pub(super) failures: Vec<RunOrder>,
     pauses: Vec<(Timestamp, Timestamp)>,
     /// The instants whose occurrence is due at another time.
     moved: BTreeSet<Timestamp>,
@@ -110,11 +112,12 @@ impl Truth {
     /// Follows the task and its executions from their beginning to their end.
     fn follow_work(&mut self, record: &Record) {
         let now = record.header.at;
-        let work = |scheduled_at, is_expected| OpenWork {
-            scheduled_at,
+        let work = |order: RunOrder, is_expected| OpenWork {
+            scheduled_at: order.scheduled_at,
             opened_at: now,
             has_started: false,
             is_expected,
+            order,
         };
         match record.event {
             Event::TaskCreated { ref owner, ref definition, created_at, .. } => {
@@ -126,16 +129,18 @@ impl Truth {
                 self.is_deleted = false;
             }
             Event::TaskDeleted { .. } => self.is_deleted = true,
-            Event::TaskScheduled { execution, occurrence, scheduled_at, held, .. } => {
+            Event::TaskScheduled { execution, occurrence, scheduled_at, held, ref binding, .. } => {
                 if matches!(occurrence, Occurrence::Backfill { .. }) && Some(scheduled_at) < self.rare_since {
                     self.due.insert(scheduled_at, false);
                 }
                 let is_expected =
                     matches!(occurrence, Occurrence::Scheduled(_)) || execution.is_step() && !held;
-                self.open.insert(execution, work(scheduled_at, is_expected));
+                let order = RunOrder::of(occurrence, scheduled_at, binding.as_deref());
+                self.open.insert(execution, work(order, is_expected));
             }
-            Event::TaskReopened { execution, scheduled_at, .. } => {
-                self.open.insert(execution, work(scheduled_at, false));
+            Event::TaskReopened { execution, occurrence, scheduled_at, ref binding, .. } => {
+                let order = RunOrder::of(occurrence, scheduled_at, binding.as_deref());
+                self.open.insert(execution, work(order, false));
             }
             Event::TaskStarted { execution, .. } => {
                 self.last_start = Some(now);
@@ -145,8 +150,8 @@ impl Truth {
             }
             Event::TaskCompleted { execution, .. } => {
                 let ended = self.open.remove(&execution);
-                if ended.is_some_and(|work| work.is_expected && !execution.is_step()) {
-                    self.failures.clear();
+                if let Some(work) = ended.filter(|work| work.is_expected && !execution.is_step()) {
+                    self.failures.retain(|failed| failed.outlasts(work.order, now));
                 }
             }
             Event::TaskCancelled { execution, cause, .. } => {
@@ -167,7 +172,7 @@ impl Truth {
             | Event::TaskTimedOut { execution, .. }
             | Event::TaskLost { execution, .. } => {
                 if let Some(work) = self.open.remove(&execution).filter(|_| !execution.is_step()) {
-                    self.failures.insert(work.scheduled_at);
+                    self.failures.push(work.order);
                 }
                 if let Some(at) = self.executions.get(&execution).copied() {
                     self.note_undone(at, now);
@@ -205,7 +210,7 @@ impl Truth {
             Event::TaskResumed { .. } | Event::TaskDeleted { .. } => self.end_pauses(now),
             Event::Resolved { at, .. } => {
                 self.resolved.insert(at);
-                self.failures.remove(&at);
+                self.failures.retain(|failed| failed.scheduled_at != at);
             }
             Event::Monitor(_) => self.is_monitor = true,
             Event::Corrected(CorrectionEvent::Task { .. }) => self.is_uncountable = true,

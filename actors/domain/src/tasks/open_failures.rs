@@ -1,41 +1,90 @@
-//! The failures of an on-demand task that no success has made up for. The list of problems and incidents both follow them.
+//! The failures of an on-demand task, or of runs without a verdict, that no success has made up for.
+//! The list of problems and incidents both follow them.
 //!
 //! A regular success ends all failures. An extra one ends only those of extra runs. If it was narrowed, it ends only those of
-//! runs that were narrowed to its hosts.
+//! runs that were narrowed to its hosts. No success ends the failure of a newer run. The ledger has that rule for runs with a verdict.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use escapement_base::footprint;
+use escapement_base::timestamp::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::state::{LastExecution, Task};
-use crate::executions::state::{Execution, Status};
+use crate::executions::inputs::{ExecutionInputs, StartOptions};
+use crate::executions::state::{Execution, Occurrence, Status};
+use crate::starts::counting::RunRole;
 
 /// What the name of a host counts for. There can be thousands, too many to measure at each change of a task.
 const HOST_BYTES: usize = 64;
 
+/// The place of a run among the runs of its task. A manual retry does not change it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunOrder {
+    /// The run's scheduled time.
+    pub scheduled_at: Timestamp,
+    /// The run's number, if the state keeps it.
+    number: Option<u64>,
+    is_backfill: bool,
+    /// Whether the ledger judges the run.
+    has_verdict: bool,
+}
+
+impl RunOrder {
+    /// The place of the run that was opened with these values.
+    #[must_use]
+    pub fn of(occurrence: Occurrence, scheduled_at: Timestamp, binding: Option<&ExecutionInputs>) -> Self {
+        Self {
+            scheduled_at,
+            number: StartOptions::of(binding).number,
+            is_backfill: matches!(occurrence, Occurrence::Backfill { .. }),
+            has_verdict: matches!(occurrence, Occurrence::Monitor { .. })
+                || RunRole::of(binding).occurrence_time(occurrence, scheduled_at).is_some(),
+        }
+    }
+
+    /// Whether the failure of this run still counts when another run ends.
+    #[must_use]
+    pub fn outlasts(self, other: Self, now: Timestamp) -> bool {
+        let is_newer = match self.number.zip(other.number) {
+            Some((own, others)) => own > others,
+            // The time of a backfill is not that of its start. A time in the future is from a clock that ran ahead.
+            None => !other.is_backfill && other.scheduled_at < self.scheduled_at && self.scheduled_at <= now,
+        };
+        is_newer && !self.has_verdict
+    }
+}
+
 /// The work that has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenFailures {
+    /// The run that has failed last, unless a newer one outlasts it.
     latest: LastExecution,
-    /// Whether a regular run is among them.
-    is_regular: bool,
+    /// The place of that run.
+    order: RunOrder,
+    /// The place of the newest regular run among them.
+    regular: Option<RunOrder>,
     /// If all of them were narrowed: those of their hosts that no success has had since.
     hosts: Option<BTreeSet<Arc<str>>>,
 }
 
 footprint! {
-    OpenFailures, 96 {
-        flat: latest, is_regular;
+    OpenFailures, 144 {
+        flat: latest, order, regular;
         estimated: hosts = hosts.as_ref().map_or(0, BTreeSet::len) * HOST_BYTES;
     }
 }
 
 impl OpenFailures {
-    fn add(&mut self, run: &Execution, ended: LastExecution) {
-        self.latest = ended;
-        self.is_regular |= run.role().is_regular();
+    fn add(&mut self, run: &Execution, ended: LastExecution, order: RunOrder) {
+        if !self.order.outlasts(order, ended.finished_at) {
+            self.latest = ended;
+            self.order = order;
+        }
+        if run.role().is_regular() && !self.regular.is_some_and(|it| it.outlasts(order, ended.finished_at)) {
+            self.regular = Some(order);
+        }
         match (&mut self.hosts, &run.options().hosts) {
             (Some(hosts), Some(narrowed)) => hosts.extend(narrowed.iter().cloned()),
             _ => self.hosts = None,
@@ -43,20 +92,22 @@ impl OpenFailures {
     }
 
     /// Takes a success into account, and returns whether that has ended all of them.
-    fn end_with(&mut self, run: &Execution) -> bool {
+    fn end_with(&mut self, run: &Execution, order: RunOrder, now: Timestamp) -> bool {
+        let is_recent = !self.order.outlasts(order, now);
         if run.role().is_regular() {
-            return true;
+            self.regular.take_if(|it| !it.outlasts(order, now));
+            return is_recent;
         }
-        if self.is_regular {
+        if self.regular.is_some() {
             return false;
         }
 
-        let Some(narrowed) = &run.options().hosts else { return true };
+        let Some(narrowed) = &run.options().hosts else { return is_recent };
         let Some(hosts) = &mut self.hosts else { return false };
         for host in narrowed.iter() {
             hosts.remove(host);
         }
-        hosts.is_empty()
+        is_recent && hosts.is_empty()
     }
 }
 
@@ -76,14 +127,17 @@ impl Task {
 
     /// Updates its open failures with the end of a run that counts for its health.
     pub(crate) fn note_outcome(&mut self, run: &Execution, ended: LastExecution) {
-        if ended.status.is_failure() && self.rules.is_on_demand() {
+        let order = RunOrder::of(run.occurrence, run.scheduled_at, run.binding.as_deref());
+        let is_open = self.activity.carryover.open_failures.is_some();
+
+        if ended.status.is_failure() && (is_open || !order.has_verdict || self.rules.is_on_demand()) {
             self.change_open_failures(|open| {
-                let none = OpenFailures { latest: ended, is_regular: false, hosts: Some(BTreeSet::new()) };
-                open.get_or_insert_with(|| Box::new(none)).add(run, ended);
+                let none = OpenFailures { latest: ended, order, regular: None, hosts: Some(BTreeSet::new()) };
+                open.get_or_insert_with(|| Box::new(none)).add(run, ended, order);
             });
-        } else if ended.status == Status::Succeeded && self.activity.carryover.open_failures.is_some() {
+        } else if ended.status == Status::Succeeded && is_open {
             self.change_open_failures(|open| {
-                open.take_if(|it| it.end_with(run));
+                open.take_if(|it| it.end_with(run, order, ended.finished_at));
             });
         }
     }

@@ -111,7 +111,7 @@ pub struct Carryover {
     pub latest_run: Option<ExecutionId>,
     /// The task's quarantined test cases and excluded runs.
     pub exemptions: Exemptions,
-    /// The failures that no success has made up for, if the task runs on demand.
+    /// The failures that no success has made up for, if the task runs on demand or a run without a verdict has failed.
     #[serde(with = "Since::<26>")]
     pub open_failures: Option<Box<OpenFailures>>,
 }

@@ -87,7 +87,7 @@ impl TaskService<'_> {
     pub fn condition(self, caller: &Caller, id: TaskId) -> TaskCondition {
         let found = self.deps.replica.read(|state| {
             let task = state.task(state.tenant_number(caller.tenant())?, id)?;
-            Some((TaskCondition::of(task, state), task.activity.last_execution))
+            Some((TaskCondition::of(task, state), task.last_failure()))
         });
         let Some((mut condition, last)) = found else { return TaskCondition::default() };
 

@@ -8,6 +8,7 @@ use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_base::timestamp::Timestamp;
 use escapement_domain::messages::event::Event;
 use escapement_domain::messages::record::Record;
+use escapement_domain::tasks::open_failures::RunOrder;
 use escapement_schedule::calendar::{Calendar, Window};
 use escapement_service::monitoring::notifications::Subject;
 
@@ -95,6 +96,7 @@ impl<'a> Model<'a> {
         let mut model =
             Self { evidence, received, problems: BTreeMap::new(), calendars: Vec::new(), quiet: Vec::new() };
         let mut deleted = Vec::new();
+        let mut orders = BTreeMap::new();
         for record in notified_records(evidence) {
             let at = evidence.committed_at(record);
             match &record.event {
@@ -106,7 +108,12 @@ impl<'a> Model<'a> {
                         model.end(*task, at);
                     }
                 }
-                Event::TaskCompleted { task, .. } => model.succeed(*task, at),
+                Event::TaskScheduled { execution, occurrence, scheduled_at, binding, .. } => {
+                    orders.insert(*execution, RunOrder::of(*occurrence, *scheduled_at, binding.as_deref()));
+                }
+                Event::TaskCompleted { task, .. } if !model.has_newer_failure(*task, record, &orders) => {
+                    model.succeed(*task, at);
+                }
                 // Resuming takes the failures of a task without a schedule off the list of problems.
                 Event::TaskResumed { task, .. } => model.end(*task, at),
                 Event::TaskDeleted { task, .. } => {
@@ -158,6 +165,19 @@ impl<'a> Model<'a> {
                 });
             }
         }
+    }
+
+    /// Whether a task's latest problem includes a run that is newer than a successful one.
+    fn has_newer_failure(
+        &self,
+        task: TaskId,
+        success: &Record,
+        orders: &BTreeMap<ExecutionId, RunOrder>,
+    ) -> bool {
+        let Some(problem) = self.problems.get(&task).and_then(|all| all.last()) else { return false };
+        let Some(own) = success.event.execution().and_then(|id| orders.get(&id)) else { return false };
+        let mut failed = problem.executions.iter().flatten().filter_map(|id| orders.get(id));
+        failed.any(|order| order.outlasts(*own, success.header.at))
     }
 
     /// The workload's partial outage never ends: a failure follows each of its successes.

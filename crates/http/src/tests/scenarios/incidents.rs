@@ -244,3 +244,40 @@ fn on_demand_an_extra_success_ends_only_an_incident_of_extra_failures() {
         assert_eq!(api.list("/api/problems").len(), open, "{value} {succeeds}");
     }
 }
+
+#[test]
+fn only_the_newest_failed_manual_run_or_a_later_one_ends_its_incident_and_its_problem() {
+    for remedy in ["retry", "run", "resolve"] {
+        let api = start();
+        let task = api.create_id(&noop("nightly", &manual()));
+        let run = || {
+            api.pass(10);
+            api.post(&format!("/api/scheduled-tasks/{task}/run"), &json!({})).expect(202)
+        };
+        let retry = |id: &str| {
+            api.pass(10);
+            api.post(&format!("/api/executions/{id}/retry"), &Value::Null).expect(202);
+        };
+        let older = text(&run(), "id");
+        api.fail(&older);
+        let newer = run();
+        api.fail(&text(&newer, "id"));
+
+        // The older run is then also the last one that has failed.
+        retry(&older);
+        api.fail(&older);
+        retry(&older);
+        api.succeed_running();
+        assert_eq!(incidents(&api), ["nightly failure"]);
+        assert_eq!(api.list("/api/problems")[0]["execution_id"], newer["id"]);
+
+        match remedy {
+            "retry" => retry(&text(&newer, "id")),
+            "run" => drop(run()),
+            _ => resolve(&api, &task, Timestamp(millis(&newer["scheduled_at"]))),
+        }
+        api.succeed_running();
+        assert!(incidents(&api).is_empty(), "{remedy}");
+        assert!(api.list("/api/problems").is_empty(), "{remedy}");
+    }
+}

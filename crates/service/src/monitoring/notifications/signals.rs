@@ -7,6 +7,7 @@ mod agents;
 mod extra_runs;
 mod listed;
 mod narrowed_runs;
+mod older_runs;
 mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -35,7 +35,7 @@ impl ProblemService<'_> {
             let has_recovered = self.find_task(caller.tenant(), row.task).is_some_and(|task| {
                 let has_succeeded =
                     task.activity.last_execution.is_some_and(|last| last.status == Status::Succeeded);
-                task.rules.is_on_demand() && task.rules.after.is_none() && has_succeeded
+                task.rules.is_on_demand() && task.rules.after.is_none() && has_succeeded && !task.is_failing()
             });
             if has_recovered && !list.recently_failed.iter().any(|(task, _)| *task == row.task) {
                 list.recently_failed

@@ -30,7 +30,8 @@ impl Translator<'_> {
     pub(super) async fn remains_after(&self, subject: &Subject, success: &Record) -> bool {
         let Some(id) = success.event.execution() else { return false };
         let Ok(run) = self.service.execution_service().execution(self.caller, id).await else { return false };
-        self.is_partial(subject, &run, success.header.at).await
+        self.has_newer_failure(subject, &run, success.header.at).await
+            || self.is_partial(subject, &run, success.header.at).await
     }
 
     /// Whether the latest success that counts has left a part of an incident's problem. The list does not know such parts.
