@@ -206,6 +206,9 @@ fn resolve(
     if knows(&["workspace", "directory", "artifacts"]) {
         super::built_in_step::check_written_files(definition, task, errors);
     }
+    if knows(&["workspace", "directory", "hosts", "matrix", "exclude", "split", "max_parallel"]) {
+        super::item_files::check(definition, task, errors);
+    }
     super::ssh_step::check(definition, task, errors);
 }
 

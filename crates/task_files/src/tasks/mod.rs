@@ -26,6 +26,7 @@ mod hosts;
 mod http_body;
 mod http_call;
 mod inputs;
+mod item_files;
 mod joins;
 mod kubernetes;
 mod lints;

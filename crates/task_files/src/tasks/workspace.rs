@@ -217,7 +217,8 @@ pub(super) fn check(
     let scope = ReferenceScope {
         parameters: &definition.parameters,
         axes: Vec::new(),
-        has_unread_axes: false,
+        // A reference to an axis has its own message.
+        has_unread_axes: true,
         ancestors: Vec::new(),
         run: &[],
         pools: Vec::new(),
@@ -231,6 +232,15 @@ pub(super) fn check(
                     &place,
                     format!("`{}`: a checkout can refer only to parameters", shown(&text.value[range])),
                 );
+            }
+            let mut values = value_references(text.value).into_iter();
+            if let Some((range, _)) = values.find(|(_, it)| it.text().starts_with("matrix")) {
+                let detail = format!(
+                    "`{}`: the checkout belongs to the whole run, and not to an item; put the `matrix` on a step that \
+                     `call`s a task with this `workspace`, and pass the value as a parameter",
+                    shown(&text.value[range])
+                );
+                errors.add(&place, detail);
             }
             scope.check_template(&text.value.as_str().into(), &place, errors);
         }

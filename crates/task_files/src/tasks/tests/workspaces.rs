@@ -39,6 +39,7 @@ fn a_repository_has_a_fixed_host_and_no_credentials_or_options() {
         ("git", "--upload-pack=a:b", "expected a URL"),
         ("ref", "--all", "expected a branch"),
         ("ref", "{{parameters.y}}", "no parameter"),
+        ("ref", "{{matrix.branch}}", "belongs to the whole run"),
         ("token", "plain", "secrets.NAME"),
     ] {
         let mut workspace = json!({ "git": "https://h/a" });
@@ -67,4 +68,41 @@ fn a_step_that_cannot_share_the_directory_is_refused() {
         "/steps/1/workspace",
         "in a task with",
     );
+}
+
+/// A task whose second step has two items and a report, unless `fields` say otherwise.
+fn with_items(workspace: &Value, fields: &Value) -> Value {
+    let mut step = json!({ "matrix": { "db": ["pg", "my"] }, "junit": "report.xml" });
+    step.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    with_second_step(workspace, &step)
+}
+
+#[test]
+fn parallel_items_cannot_keep_files_from_one_directory() {
+    let two_axes = json!({ "db": ["pg", "my"], "os": ["a", "b"] });
+    for (fields, detail) in [
+        (json!({}), "test reports; give the step `workspace: own`, or set `max_parallel: 1`"),
+        (json!({ "junit": null, "artifacts": ["dist"] }), "artifacts; give the step `workspace: own`"),
+        (json!({ "max_parallel": 2 }), "`workspace: own`"),
+        (json!({ "matrix": two_axes, "directory": "{{matrix.db}}" }), "`workspace: own`"),
+        (json!({ "workspace": "own", "directory": "/srv" }), "each axis"),
+        (json!({ "workspace": "none", "directory": "/srv/{{matrix.db}}", "split": 2 }), "each axis"),
+    ] {
+        refused(&with_items(&json!(true), &fields), "/steps/1", detail);
+    }
+}
+
+#[test]
+fn items_that_do_not_meet_in_a_directory_can_keep_files() {
+    for fields in [
+        json!({ "junit": null }),
+        json!({ "workspace": "own", "directory": "src" }),
+        json!({ "workspace": "none" }),
+        json!({ "max_parallel": 1 }),
+        json!({ "exclude": [{ "db": "my" }] }),
+        json!({ "matrix": { "db": ["pg", "my"], "os": ["a"] }, "directory": "{{matrix.db}}" }),
+        json!({ "workspace": "none", "directory": "/srv/{{matrix.db}}/{{matrix.shard}}", "split": 2 }),
+    ] {
+        accepted(&with_items(&json!(true), &fields));
+    }
 }
