@@ -64,8 +64,12 @@ pub(super) fn parse(name: &str) -> Result<Tz, String> {
 
 /// The whole hours east of Greenwich that a text such as `GMT+1` or `-05:00` names; zero if it names others.
 fn offset(name: &str) -> Option<i8> {
-    let upper = name.to_ascii_uppercase();
-    let signed = upper.strip_prefix("GMT").or_else(|| upper.strip_prefix("UTC")).unwrap_or(&upper).trim();
+    let signed = match name.split_at_checked(3) {
+        Some((base, rest)) if base.eq_ignore_ascii_case("GMT") || base.eq_ignore_ascii_case("UTC") => {
+            rest.trim()
+        }
+        _ => name.trim(),
+    };
     let digits = signed.strip_prefix(['+', '-', '\u{2212}'])?;
     let (hours, minutes) = match digits.split_once(':') {
         Some(parts) => parts,
@@ -164,6 +168,7 @@ mod tests {
         for (wrong, suggestion) in [
             ("GMT+1", "such as Europe/Berlin, or Etc/GMT-1, whose sign"),
             ("UTC-5", "such as America/New_York, or Etc/GMT+5, whose sign"),
+            ("utc -5", "such as America/New_York, or Etc/GMT+5, whose sign"),
             ("+02:00", "such as Europe/Athens, or Etc/GMT-2, whose sign"),
             ("+0530", "is an offset, which does not say when clocks change; name a place"),
             ("PST", "such as America/Los_Angeles"),

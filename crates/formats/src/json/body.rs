@@ -224,7 +224,7 @@ impl Encode<WorkKind> for String {
 
 impl Encode<Field<'_>> for String {
     fn encode(field: &Field<'_>) -> impl Serialize {
-        field.node.0
+        raw(field.node.text())
     }
 }
 

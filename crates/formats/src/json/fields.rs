@@ -90,6 +90,8 @@ pub struct Field<'a> {
     pub node: Node<'a>,
     /// The value's position in the document, for error messages.
     pub pointer: String,
+    /// All fields of the object, if it is [indexed](Field::indexed).
+    index: Option<Vec<(Cow<'a, str>, Node<'a>)>>,
 }
 
 /// The fields of an object that were not read yet.
@@ -102,12 +104,26 @@ pub struct Fields<'a> {
 impl<'a> Field<'a> {
     /// Pairs a value with its JSON Pointer.
     pub fn new(node: Node<'a>, pointer: impl Into<String>) -> Self {
-        Self { node, pointer: pointer.into() }
+        Self { node, pointer: pointer.into(), index: None }
+    }
+
+    /// Like [`Field::new`], for an object that gets many lookups. Without an index, each one scans the whole text.
+    pub fn indexed(node: Node<'a>, pointer: impl Into<String>) -> Self {
+        let complete = node.first_entries(ITEMS_MAX).filter(|prefix| prefix.total <= ITEMS_MAX);
+        Self { node, pointer: pointer.into(), index: complete.map(|prefix| prefix.items) }
+    }
+
+    /// The value of a field, if this is an object that has it.
+    pub fn field(&self, name: &str) -> Option<Node<'a>> {
+        match &self.index {
+            Some(index) => index.iter().find(|(key, _)| *key == name).map(|(_, value)| *value),
+            None => self.node.field(name),
+        }
     }
 
     /// Whether this is an object with a field of this name, valid or not. `null` counts as missing.
     pub fn has(&self, name: &str) -> bool {
-        self.node.field(name).is_some_and(|node| node.shape() != Shape::Null)
+        self.field(name).is_some_and(|node| node.shape() != Shape::Null)
     }
 
     /// The JSON Pointer to a field of this object.
@@ -153,6 +169,9 @@ impl<'a> Field<'a> {
         what: &str,
         errors: &mut ValidationErrors,
     ) -> Option<Vec<(Cow<'a, str>, Node<'a>)>> {
+        if let Some(index) = self.index.as_ref().filter(|index| index.len() <= max) {
+            return Some(index.clone());
+        }
         let Some(prefix) = self.node.first_entries(max) else {
             self.report_expected("an object", errors);
             return None;
@@ -492,6 +511,23 @@ mod tests {
         let mut errors = ValidationErrors::default();
         (0..=ERRORS_MAX).for_each(|_| errors.add("", "wrong"));
         assert_eq!((errors.len(), errors.into_vec().len()), (ERRORS_MAX + 1, ERRORS_MAX));
+    }
+
+    #[test]
+    fn an_indexed_field_reads_like_one_without_an_index() {
+        for text in [" {\"a\": [1], \"\\u0062\": 2, \"c\": null}\n", "{}", "[1]", "\t1 "] {
+            let node = parse(text.as_bytes()).expect("JSON");
+            assert_eq!(node.text(), text.trim());
+            let [plain, indexed] = [Field::new(node, ""), Field::indexed(node, "")].map(|field| {
+                let mut errors = ValidationErrors::default();
+                let found =
+                    ["a", "b", "c", "d"].map(|name| (field.has(name), field.field(name).map(Node::text)));
+                let counts =
+                    [2, 3].map(|max| field.entries_up_to(max, "fields", &mut errors).map(|all| all.len()));
+                (found, counts, errors)
+            });
+            assert_eq!(indexed, plain, "{text}");
+        }
     }
 
     #[test]

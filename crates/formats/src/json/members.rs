@@ -6,6 +6,7 @@ use std::fmt;
 
 use serde::Deserializer as _;
 use serde::de::{MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 
 use super::{Key, Node, Shape};
 
@@ -75,15 +76,15 @@ impl<'a> Visitor<'a> for Members<'_, 'a> {
     }
 
     fn visit_seq<A: SeqAccess<'a>>(self, mut list: A) -> Result<(), A::Error> {
-        while let Some(element) = list.next_element()? {
-            (self.0)(Cow::Borrowed(""), Node(element));
+        while let Some(element) = list.next_element::<&'a RawValue>()? {
+            (self.0)(Cow::Borrowed(""), Node(element.get()));
         }
         Ok(())
     }
 
     fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<(), A::Error> {
-        while let Some((Key(key), value)) = map.next_entry()? {
-            (self.0)(key, Node(value));
+        while let Some((Key(key), value)) = map.next_entry::<Key<'a>, &'a RawValue>()? {
+            (self.0)(key, Node(value.get()));
         }
         Ok(())
     }

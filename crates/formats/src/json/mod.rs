@@ -89,7 +89,7 @@ impl Shape {
 
 /// One value of a text that [`parse`] accepted.
 #[derive(Clone, Copy, Debug)]
-pub struct Node<'a>(&'a RawValue);
+pub struct Node<'a>(&'a str);
 
 /// Parses a text that must hold one JSON value. A leading byte-order mark is skipped.
 ///
@@ -113,7 +113,7 @@ pub fn parse(text: &[u8]) -> Result<Node<'_>, JsonError> {
         .deserialize(&mut reader)
         .and_then(|()| reader.end());
     walked.map_err(|error| located(&error, error_path.into_inner()))?;
-    serde_json::from_str(text).map(Node).map_err(|error| located(&error, None))
+    Ok(Node(text.trim_ascii()))
 }
 
 fn located(error: &serde_json::Error, path: Option<Vec<String>>) -> JsonError {
@@ -139,7 +139,7 @@ impl<'a> Node<'a> {
     /// The value's text, as it was written.
     #[must_use]
     pub fn text(self) -> &'a str {
-        self.0.get()
+        self.0
     }
 
     /// The value's type.

@@ -24,11 +24,12 @@ pub fn nearest<'w>(found: &str, allowed: &[&'w str]) -> Option<&'w str> {
     let typos = |word: &'w str| {
         // With more than one typo in three letters, unrelated words such as `memory` and `retry` are close.
         let limit = DISTANCE_MAX.min(word.len().max(found.len()) / 3);
+        if word.len().abs_diff(found.len()) > limit {
+            return None;
+        }
         let lower = word.to_ascii_lowercase();
         // Each letter that the word lacks is a typo, and counting those is far cheaper than the distance.
-        if word.len().abs_diff(found.len()) > limit
-            || (found_letters & !letters(&lower)).count_ones() as usize > limit
-        {
+        if (found_letters & !letters(&lower)).count_ones() as usize > limit {
             return None;
         }
         let shared = found.bytes().zip(lower.bytes()).take_while(|(left, right)| left == right).count();

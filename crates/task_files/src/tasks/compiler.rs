@@ -17,11 +17,12 @@ use escapement_domain::tasks::state::Phase;
 use escapement_formats::json::{Field, Node, ValidationError, ValidationErrors};
 
 use super::action::is_placeholder;
+use super::short_forms::WrittenTask;
 use super::{
     Purpose, RequestedState, TaskDefinition, TaskNames, ValidatedTask, ValidationContext, attempt_defaults,
     dates, hosts, http_call, inputs, literal_braces, mistakes, monitors, no_occurrence_error, offline,
     parameter_kinds, parameters, predecessors, rates, references, script_checks, step_references, task_env,
-    trigger_settings, trigger_values, waiting, watermarks, workspace, written_pointer,
+    trigger_settings, trigger_values, waiting, watermarks, workspace,
 };
 
 /// The result of all passes.
@@ -97,8 +98,8 @@ pub(super) fn compile(
     names: &TaskNames,
 ) -> Compiled {
     let mut errors = ValidationErrors::default();
-    let field = Field::new(node, pointer);
-    let own_name = predecessors::written_name(node);
+    let field = Field::indexed(node, pointer);
+    let own_name = field.field("name").and_then(Node::string);
     let own = ValidationContext { own_name: own_name.as_deref(), ..hosts::context_of(&field, context) };
     let body = TaskDefinition::read(&field, &own, names, &mut errors);
 
@@ -250,10 +251,11 @@ fn check_whole(
 
 /// The checks of a whole definition do not know which short forms its document has.
 fn in_document(task: Node<'_>, place: &str, errors: Vec<ValidationError>) -> Vec<ValidationError> {
+    let task = WrittenTask::new(task);
     let mut placed = Vec::with_capacity(errors.len());
     for mut error in errors {
         if let Some(within) = error.pointer.strip_prefix(place).filter(|within| within.contains("/action")) {
-            error.pointer = format!("{place}{}", written_pointer(task, within));
+            error.pointer = format!("{place}{}", task.pointer(within));
         }
         // A variable of the task's `env` is checked in each step.
         if !placed.contains(&error) {

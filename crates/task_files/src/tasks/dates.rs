@@ -99,10 +99,9 @@ fn zone(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<String> {
 }
 
 fn read_part(part: &Field<'_>, errors: &mut ValidationErrors) -> DateRules {
-    let kind = part.node.field("type").and_then(Node::string).unwrap_or_default();
+    let kind = part.field("type").and_then(Node::string).unwrap_or_default();
     let field = |name: &str| {
         let node = part
-            .node
             .field(name)
             .filter(|node| node.shape() != Shape::Null && fields_of(&kind).contains(&name))?;
         Some(Field::new(node, part.pointer_to(name)))
@@ -131,8 +130,8 @@ pub(super) fn check_listed_after(part: &Field<'_>, errors: &mut ValidationErrors
     }
 
     let has_several =
-        part.node.field("tasks").and_then(|it| it.first_elements(2)).is_some_and(|it| it.items.len() > 1);
-    let by = part.node.field("by").and_then(Node::string);
+        part.field("tasks").and_then(|it| it.first_elements(2)).is_some_and(|it| it.items.len() > 1);
+    let by = part.field("by").and_then(Node::string);
     if by.as_deref() != Some("order") && (has_several || part.has("by")) {
         errors.add(
             part.pointer_to("by"),

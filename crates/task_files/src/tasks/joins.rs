@@ -51,21 +51,27 @@ fn ancestors(first: &[TaskId], find: Find<'_>) -> Vec<(TaskId, Definition)> {
 type Roots = BTreeMap<TaskId, Option<TaskId>>;
 
 /// The first tasks of the chains that `tasks` belong to. A join of several chains, or by date, begins a chain of its own.
-fn roots_of(tasks: &[TaskId], find: Find<'_>, known: &mut Roots, depth: usize) -> Option<BTreeSet<TaskId>> {
+fn roots_of(tasks: &[TaskId], find: Find<'_>, known: &mut Roots, depth: usize) -> Option<Vec<TaskId>> {
     if depth > CHAIN_TASKS_MAX {
         return None;
     }
-    let mut roots = BTreeSet::new();
+    let mut roots = Vec::new();
     for id in tasks {
-        if !known.contains_key(id) {
+        let root = if let Some(root) = known.get(id).copied() {
+            root?
+        } else {
             // A cycle meets this entry.
             known.insert(*id, None);
             let earlier = find(*id)
                 .map(|it| if it.joins_by_date() { Vec::new() } else { predecessors(&it).to_vec() })?;
             let of_earlier = roots_of(&earlier, find, known, depth + 1)?;
-            known.insert(*id, if of_earlier.len() == 1 { of_earlier.first().copied() } else { Some(*id) });
+            let root = if let [only] = of_earlier[..] { only } else { *id };
+            known.insert(*id, Some(root));
+            root
+        };
+        if !roots.contains(&root) {
+            roots.push(root);
         }
-        roots.insert(known[id]?);
     }
     Some(roots)
 }

@@ -126,7 +126,6 @@ pub use self::script_checks::is_shell_command;
 pub use self::short_forms::{SCRIPT_FIELDS, written_pointer};
 pub use self::standard_steps::{StandardStep, standard_step, standard_steps};
 pub use self::steps::placed_actions;
-pub use self::steps::step_pointer;
 pub use self::successors::{
     complete_successor, keep_stored_utc, loses_inherited_zone, written_predecessors, zone_of,
 };

@@ -27,10 +27,12 @@ pub fn written_name(task: Node<'_>) -> Option<String> {
 
 /// The `tasks` of a trigger that has not been validated yet, or of the first one in a list that has some.
 pub(super) fn awaited_in(trigger: Node<'_>) -> Vec<String> {
-    let list = trigger.field("schedules").unwrap_or(trigger).first_elements(SCHEDULES_MAX);
-    let mut parts = std::iter::once(trigger).chain(list.into_iter().flat_map(|list| list.items));
-    let tasks = parts.find_map(|part| part.field("tasks")?.first_elements(AWAITED_PER_TASK_MAX));
-    tasks.into_iter().flat_map(|tasks| tasks.items).filter_map(Node::string).collect()
+    let [own, schedules] = trigger.fields_named(["tasks", "schedules"]);
+    let tasks = own.and_then(|own| own.first_elements(AWAITED_PER_TASK_MAX)).or_else(|| {
+        let parts = schedules.unwrap_or(trigger).first_elements(SCHEDULES_MAX)?.items;
+        parts.into_iter().find_map(|part| part.field("tasks")?.first_elements(AWAITED_PER_TASK_MAX))
+    });
+    tasks.map_or_else(Vec::new, |tasks| tasks.items.into_iter().filter_map(Node::string).collect())
 }
 
 /// The names of tasks in the trigger, the inputs, the calls and the waits of a document that has not been validated yet.
@@ -41,7 +43,7 @@ pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
     }
     let [trigger, inputs, steps, finally, action] =
         task.fields_named(["trigger", "inputs", "steps", "finally", "action"]);
-    let texts = trigger.into_iter().flat_map(awaited_in);
+    let mut texts = trigger.map(awaited_in).unwrap_or_default();
     let inputs: BTreeMap<String, String> = inputs
         .filter(|inputs| inputs.text().len() <= DEFINITION_BYTES_MAX)
         .and_then(|inputs| serde_json::from_str(inputs.text()).ok())
@@ -57,11 +59,9 @@ pub fn predecessor_names(task: Node<'_>) -> Vec<String> {
         .take(WORKFLOW_STEPS_MAX)
         .filter_map(|step| step.field("call").or_else(|| step.field("wait")?.field("task")));
     let called = calls.filter_map(|call| call.field("task").unwrap_or(call).string());
+    texts.extend(sources.chain(called));
+    texts.retain(|text| text.len() < ID_BYTES_MIN || text.parse::<TaskId>().is_err());
     texts
-        .chain(sources)
-        .chain(called)
-        .filter(|text| text.len() < ID_BYTES_MIN || text.parse::<TaskId>().is_err())
-        .collect()
 }
 
 /// Splits an input's source such as `/tasks/build/result` into the task's id or name, and the rest.

@@ -197,14 +197,8 @@ pub(crate) fn steps_pointer(task: Node<'_>) -> &'static str {
     if is_short { "/steps" } else { "/action/steps" }
 }
 
-/// Where a task's document has the step with this name.
-#[must_use]
-pub fn step_pointer(task: Node<'_>, name: &str) -> String {
-    step_pointers(task).remove(name).unwrap_or_else(|| format!("{}/{name}", steps_pointer(task)))
-}
-
 /// Where a task's document has each of its steps.
-fn step_pointers(task: Node<'_>) -> BTreeMap<String, String> {
+pub(super) fn step_pointers(task: Node<'_>) -> BTreeMap<String, String> {
     let mut pointers = BTreeMap::new();
     for group in [steps_pointer(task), "/finally"] {
         let steps = group.split('/').skip(1).try_fold(task, Node::field);
@@ -215,7 +209,7 @@ fn step_pointers(task: Node<'_>) -> BTreeMap<String, String> {
     pointers
 }
 
-/// The steps of a task, each with its JSON Pointer. Unlike [`step_pointer`], it parses the document once for all.
+/// The steps of a task, each with its JSON Pointer.
 pub(super) fn placed_steps<'a>(
     task: &Field<'_>,
     steps: &'a [domain::Step],

@@ -15,8 +15,8 @@ const VALUES_KEY: &str = "parameters";
 
 /// The parts of a valid trigger as they were written.
 pub(super) fn written_parts<'a>(task: &Field<'a>, errors: &mut ValidationErrors) -> Option<Vec<Field<'a>>> {
-    let mut trigger = Field::new(task.node.field("trigger")?, task.pointer_to("trigger"));
-    if let Some(list) = trigger.node.field("schedules").filter(|list| list.shape() == Shape::List) {
+    let mut trigger = Field::indexed(task.field("trigger")?, task.pointer_to("trigger"));
+    if let Some(list) = trigger.field("schedules").filter(|list| list.shape() == Shape::List) {
         trigger = Field::new(list, trigger.pointer_to("schedules"));
     }
     if trigger.node.shape() == Shape::List { trigger.elements(errors) } else { Some(vec![trigger]) }
@@ -40,7 +40,7 @@ pub(super) fn read(
     let parts = written_parts(task, errors).unwrap_or_default();
     let mut bytes = 0;
     for (position, part) in parts.iter().enumerate() {
-        let Some(written) = part.node.field(VALUES_KEY) else { continue };
+        let Some(written) = part.field(VALUES_KEY) else { continue };
         bytes += written.compact().len();
         if bytes > PARAMETER_VALUES_BYTES_MAX {
             let detail = format!(

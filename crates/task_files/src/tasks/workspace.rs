@@ -97,7 +97,7 @@ pub(super) fn read(field: &Field<'_>, errors: &mut ValidationErrors) -> Option<W
 
 /// The rest of a task's `workspace`, whose errors [`read`] has reported.
 fn checkout_options(task: &Field<'_>) -> Option<Box<CheckoutOptions>> {
-    let field = Field::new(task.node.field("workspace")?, "");
+    let field = Field::new(task.field("workspace")?, "");
     let TaskWorkspace { lfs, submodules, ssh_key, known_hosts, .. } =
         TaskWorkspace::read(&field, &mut ValidationErrors::default())?;
     let options = CheckoutOptions { lfs, submodules, ssh_key, known_hosts };
