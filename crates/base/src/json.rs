@@ -227,7 +227,7 @@ impl fmt::Display for Json {
 
 /// Writes [`quoted`], without allocating for a string that needs no escapes.
 fn write_quoted(text: &str, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-    if text.bytes().any(|byte| byte < b' ' || byte == b'"' || byte == b'\\') {
+    if text.as_bytes().iter().any(|&byte| byte < b' ' || byte == b'"' || byte == b'\\') {
         return formatter.write_str(&quoted(text));
     }
     ["\"", text, "\""].into_iter().try_for_each(|part| formatter.write_str(part))

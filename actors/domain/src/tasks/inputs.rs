@@ -62,11 +62,14 @@ fn put(action: &mut Action, inputs: &BTreeMap<String, String>, cause: &str) -> R
     let cause = Json::parse(cause).ok_or(InputsError::NotJson { what: "the cause" })?;
     let (what, text) = document(action)?;
     let mut body = read(what, text.as_deref())?;
-    let mut values = BTreeMap::new();
+    let mut values: BTreeMap<&String, String> = BTreeMap::new();
     let mut value_bytes = 0;
     let mut omitted_bytes = 0;
     for (target, source) in inputs {
-        Alteration::check(&cause, source).map_err(InputsError::Altered)?;
+        // The check walks the whole value, and many inputs may have the same source.
+        if !values.contains_key(source) {
+            Alteration::check(&cause, source).map_err(InputsError::Altered)?;
+        }
         let value = values
             .entry(source)
             .or_insert_with(|| cause.at(source).map_or_else(|| "null".into(), escape_templates));

@@ -72,6 +72,8 @@ pub struct AppliedTasks {
 /// The request body.
 struct ApplyRequest<'a> {
     tasks: Vec<Field<'a>>,
+    /// The name of each of `tasks`, if it has one.
+    names: Vec<Option<String>>,
     /// The tasks to delete, each with its JSON Pointer.
     delete: BTreeMap<TaskId, Arc<str>>,
     force: bool,
@@ -207,19 +209,17 @@ impl<'a> TaskService<'a> {
     ) -> Result<(TaskChangeRequests, Vec<String>), TaskChangeError> {
         self.barrier().await?;
         let seen = self.deps.replica.read(ClusterState::revisions);
-        let (names, fresh) = self.identify(caller, &request.tasks).await;
+        let (names, fresh) = self.identify(caller, request).await;
         let named = |name: &str| names.get(name)?.first().copied();
-        let ids = request.tasks.iter().zip(&fresh);
-        let ids = Vec::from_iter(
-            ids.map(|(it, fresh)| written_name(it.node).and_then(|it| named(&it)).unwrap_or(*fresh)),
-        );
+        let ids = request.names.iter().zip(&fresh);
+        let ids = Vec::from_iter(ids.map(|(name, fresh)| name.as_deref().and_then(named).unwrap_or(*fresh)));
         let after = Vec::from_iter(request.tasks.iter().map(|task| {
             let written = written_predecessors(task.node);
             Vec::from_iter(written.iter().filter_map(|it| it.parse().ok().or_else(|| named(it))))
         }));
         let has_successors = after.iter().any(|tasks| !tasks.is_empty());
 
-        let mut earlier: EarlierTasks = ids.iter().map(|id| (*id, None)).collect_tree();
+        let mut earlier: EarlierTasks = ids.iter().map(|id| (*id, None)).collect();
         let mut changes = BTreeMap::new();
         let mut errors = Vec::new();
         let order =
@@ -238,8 +238,7 @@ impl<'a> TaskService<'a> {
             let others = OtherTasks { names: &names, earlier: &earlier };
             let mut pending = Vec::with_capacity(count);
             for &position in group {
-                let task = &request.tasks[position];
-                pending.push(self.plan_change(caller, task, fresh[position], others, &request.delete));
+                pending.push(self.plan_change(caller, request, position, fresh[position], others));
             }
             let outcomes = join_all(pending).await;
             checked.extend(group.iter().map(|position| ids[*position]));
@@ -317,11 +316,11 @@ impl<'a> TaskService<'a> {
         }
     }
 
-    /// Resolves the names of these tasks and of their predecessors, and generates an id for each task in case
+    /// Resolves the names of the submitted tasks and of their predecessors, and generates an id for each task in case
     /// it is new.
-    async fn identify(self, caller: &Caller, tasks: &[Field<'_>]) -> (TaskNames, Vec<TaskId>) {
-        let own: Vec<Option<String>> = tasks.iter().map(|task| written_name(task.node)).collect();
-        let mut wanted: BTreeSet<String> = own.iter().flatten().cloned().collect();
+    async fn identify(self, caller: &Caller, request: &ApplyRequest<'_>) -> (TaskNames, Vec<TaskId>) {
+        let ApplyRequest { tasks, names: own, .. } = request;
+        let mut wanted: Vec<String> = own.iter().flatten().cloned().collect();
         wanted.extend(tasks.iter().flat_map(|task| predecessor_names(task.node)));
         let mut names = self.tasks_named(caller, wanted).await;
         let mut fresh: Vec<TaskId> = tasks.iter().map(|_| self.fresh_task()).collect();
@@ -336,28 +335,28 @@ impl<'a> TaskService<'a> {
         (names, fresh)
     }
 
-    /// Plans the change for one submitted task. Returns `None` if it already matches.
+    /// Plans the change for the submitted task at `position`. Returns `None` if it already matches.
     async fn plan_change(
         self,
         caller: &Caller,
-        written: &Field<'_>,
+        request: &ApplyRequest<'_>,
+        position: usize,
         fresh: TaskId,
         others: OtherTasks<'_>,
-        deleted: &BTreeMap<TaskId, Arc<str>>,
     ) -> Result<Option<TaskChangeRequest>, ServiceError> {
-        let Field { node, pointer } = written;
+        let Field { node, pointer, .. } = &request.tasks[position];
         let OtherTasks { names, earlier } = others;
         if let Some(error) = relative_time_error(*node, pointer) {
             return Err(ServiceError::Invalid { faults: vec![error] });
         }
-        let name = written_name(*node).unwrap_or_default();
+        let name = request.names[position].clone().unwrap_or_default();
         let wrong_name = |detail: String| {
             let error = ValidationError { pointer: format!("{pointer}/name"), detail };
             ServiceError::Invalid { faults: vec![error] }
         };
         let id = match names.get(&name).map_or(&[][..], Vec::as_slice) {
             [] => fresh,
-            [id] if deleted.contains_key(id) => {
+            [id] if request.delete.contains_key(id) => {
                 return Err(wrong_name(format!("this task, {id}, is also under `delete`")));
             }
             [id] => *id,
@@ -409,9 +408,10 @@ fn read(node: Node<'_>) -> Result<ApplyRequest<'_>, ServiceError> {
         let what = "tasks in one request".into();
         return Err(Rejection::TooMany { what, limit: BULK_TASKS_MAX as u64 }.into());
     }
-    let mut names = BTreeSet::new();
-    for task in &tasks {
-        if let Some(name) = written_name(task.node).filter(|name| !names.insert(name.clone())) {
+    let names = Vec::from_iter(tasks.iter().map(|task| written_name(task.node)));
+    let mut seen = BTreeSet::new();
+    for (task, name) in tasks.iter().zip(&names) {
+        if let Some(name) = name.clone().filter(|name| !seen.insert(name.clone())) {
             let detail =
                 format!("`{}` is already the name of an earlier task; names must be unique", shown(&name));
             errors.add(format!("{}/name", task.pointer), detail);
@@ -427,7 +427,7 @@ fn read(node: Node<'_>) -> Result<ApplyRequest<'_>, ServiceError> {
         }
     }
     if errors.is_empty() {
-        Ok(ApplyRequest { tasks, delete, force, split })
+        Ok(ApplyRequest { tasks, names, delete, force, split })
     } else {
         Err(ServiceError::Invalid { faults: errors.into_vec() })
     }

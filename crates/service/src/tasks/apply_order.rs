@@ -38,13 +38,19 @@ pub(crate) fn ordered(
         PlannedState { changes: tasks.iter().copied().zip(items).collect_tree(), state, caller };
     let by_trigger =
         predecessors_first(&tasks, |task| planned.after(task)).map_err(|it| planned.cycle_error(it))?;
-    predecessors_first(&tasks, |task| planned.calls(task))
-        .map_err(|cycle| planned.call_cycle_error(&cycle))?;
-    // A task may run after one that calls it, if both exist already.
-    let order = predecessors_first(&tasks, |task| {
-        [planned.after(task), planned.calls(task), planned.waits(task)].concat()
-    })
-    .unwrap_or(by_trigger);
+    let has_other_links =
+        |task: &TaskId| !planned.calls(*task).is_empty() || !planned.waits(*task).is_empty();
+    let order = if by_trigger.iter().any(has_other_links) {
+        predecessors_first(&tasks, |task| planned.calls(task))
+            .map_err(|cycle| planned.call_cycle_error(&cycle))?;
+        // A task may run after one that calls it, if both exist already.
+        predecessors_first(&tasks, |task| {
+            [planned.after(task), planned.calls(task), planned.waits(task)].concat()
+        })
+        .unwrap_or(by_trigger)
+    } else {
+        by_trigger
+    };
     let items = order.iter().filter_map(|task| planned.changes.remove(task));
     let (mut written, deleted): (Vec<Item>, Vec<Item>) =
         items.partition(|(_, change)| change.definition().is_some());

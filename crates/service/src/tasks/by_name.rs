@@ -2,11 +2,11 @@
 //!
 //! Tasks from an older format can share a name. The caller must then choose by id.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
 
 use escapement_actors::intent::{Draft, TaskChangeRequest, TaskChangeRequests};
 use escapement_base::codec::Since;
-use escapement_base::identifier::TaskId;
+use escapement_base::identifier::{TaskId, TenantId};
 use escapement_base::limits::BULK_TASKS_MAX;
 use escapement_boxed::boxed;
 use escapement_domain::messages::response::Rejection;
@@ -31,6 +31,8 @@ use crate::context::error::ServiceError;
 
 /// Maximum candidates listed for an ambiguous name.
 const CANDIDATES_MAX: usize = 10;
+/// Maximum names that are resolved without releasing the state and the thread.
+const RESOLVED_TOGETHER_MAX: usize = 128;
 /// Maximum attempts when others create or delete the named task concurrently.
 const PUT_ATTEMPTS_MAX: usize = 3;
 /// The definitions of one request that wait for the pool together, so that its thread does not sleep between them.
@@ -73,6 +75,22 @@ pub struct PlannedTask {
     pub warnings: Vec<String>,
 }
 
+/// The first tasks with this name that the caller can access, sorted. `tenant` is the caller's, if it exists.
+fn ids_in(state: &ClusterState, tenant: Option<TenantId>, caller: &Caller, name: &str) -> Vec<TaskId> {
+    let Some(tenant) = tenant else { return Vec::new() };
+    let mut found = Vec::new();
+    for task in state.tasks_named(tenant, name) {
+        if caller.reaches(task) {
+            found.push(task.id);
+        }
+        if found.len() == CANDIDATES_MAX {
+            break;
+        }
+    }
+    found.sort_unstable();
+    found
+}
+
 impl<'a> TaskService<'a> {
     /// Returns the only task with this name.
     ///
@@ -91,13 +109,7 @@ impl<'a> TaskService<'a> {
 
     /// The tasks that have this name and that the caller can access, from local state.
     pub(super) fn ids_named(self, caller: &Caller, name: &str) -> Vec<TaskId> {
-        let mut found: Vec<TaskId> = self.deps.replica.read(|state| {
-            let tenant = state.tenant_number(caller.tenant());
-            let tasks = tenant.into_iter().flat_map(|tenant| state.tasks_named(tenant, name));
-            tasks.filter(|task| caller.reaches(task)).map(|task| task.id).take(CANDIDATES_MAX).collect()
-        });
-        found.sort_unstable();
-        found
+        self.deps.replica.read(|state| ids_in(state, state.tenant_number(caller.tenant()), caller, name))
     }
 
     /// Resolves the predecessor names in these task documents.
@@ -106,7 +118,10 @@ impl<'a> TaskService<'a> {
     /// [`ServiceError`], only if they refer to other tasks.
     #[boxed('a)]
     pub async fn names_in(self, caller: &Caller, tasks: &[Node<'_>]) -> Result<TaskNames, ServiceError> {
-        let names: BTreeSet<String> = tasks.iter().copied().flat_map(predecessor_names).collect();
+        let mut names = Vec::new();
+        for task in tasks {
+            names.append(&mut predecessor_names(*task));
+        }
         if !names.is_empty() {
             caller.may_on_some_tasks(Permission::Read)?;
         }
@@ -118,15 +133,25 @@ impl<'a> TaskService<'a> {
     }
 
     /// Maps each name to the tasks that have it and that the caller can access, from local state.
-    pub(crate) async fn tasks_named(self, caller: &Caller, names: BTreeSet<String>) -> TaskNames {
+    pub(crate) async fn tasks_named(self, caller: &Caller, names: Vec<String>) -> TaskNames {
         let mut resolved = TaskNames::new();
-        for name in names {
-            let found = self.ids_named(caller, &name);
-            resolved.insert(name, found);
+        let mut left = names.into_iter();
+        loop {
+            self.deps.replica.read(|state| {
+                let tenant = state.tenant_number(caller.tenant());
+                for name in left.by_ref().take(RESOLVED_TOGETHER_MAX) {
+                    if let Entry::Vacant(entry) = resolved.entry(name) {
+                        let found = ids_in(state, tenant, caller, entry.key());
+                        entry.insert(found);
+                    }
+                }
+            });
+            if left.as_slice().is_empty() {
+                return resolved;
+            }
             // Other requests share this thread.
-            tokio::task::coop::consume_budget().await;
+            tokio::task::yield_now().await;
         }
-        resolved
     }
 
     /// Creates or replaces the task with this name, and returns whether it is new. A task that already

@@ -5,6 +5,7 @@
 //! The index is derived from the tasks and is not part of a snapshot.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use escapement_base::identifier::TenantId;
@@ -22,7 +23,7 @@ pub(crate) struct NameIndex(BTreeMap<u64, Arc<Vec<u64>>>);
 
 /// The lowest entry that a task with this name can have.
 fn lowest_entry(tenant: TenantId, name: &str) -> u64 {
-    let [first, second, third, fourth, ..] = Hash::of(&[&tenant.0.to_be_bytes(), name.as_bytes()].concat()).0;
+    let [first, second, third, fourth, ..] = Hash::of_all(&[&tenant.0.to_be_bytes(), name.as_bytes()]).0;
     u64::from_be_bytes([first, second, third, fourth, 0, 0, 0, 0])
 }
 
@@ -58,9 +59,13 @@ impl NameIndex {
     }
 
     fn entries_from(&self, lowest: u64) -> impl Iterator<Item = u64> {
-        let first = self.0.range(..=lowest).next_back().map_or(lowest, |(key, _)| *key);
-        let blocks = self.0.range(first..).map(|(_, block)| block);
-        blocks.flat_map(move |block| &block[block.partition_point(|entry| *entry < lowest)..]).copied()
+        let first: &[u64] = match self.0.range(..=lowest).next_back() {
+            Some((_, block)) => &block[block.partition_point(|entry| *entry < lowest)..],
+            None => &[],
+        };
+        // Most lookups end in the first block, so the others are searched for only when they are needed.
+        let later = std::iter::once_with(move || self.0.range((Bound::Excluded(lowest), Bound::Unbounded)));
+        first.iter().chain(later.flatten().flat_map(|(_, block)| block.as_slice())).copied()
     }
 
     fn insert(&mut self, entry: u64) {

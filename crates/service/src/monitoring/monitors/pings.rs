@@ -145,7 +145,7 @@ impl<'a> MonitorService<'a> {
                 [] => return Err(ServiceError::NoSuchTask),
                 _ => return Err(ambiguous(found)),
             }
-            let named = self.task_service().tasks_named(caller, [slug.to_owned()].into()).await;
+            let named = self.task_service().tasks_named(caller, vec![slug.to_owned()]).await;
             if let Some(id) = named.into_values().flatten().next() {
                 // Another ping may have created it since the first lookup.
                 let task = self.find_task(caller.tenant(), id);

@@ -149,7 +149,13 @@ impl Graph {
             let others = self.successors(tenant, *awaited).filter(|next| *next != task).count();
             at_most("tasks that run after one task", others + 1, SUCCESSORS_PER_TASK_MAX)?;
         }
-        at_most("tasks of one chain", self.connected(tenant, task, after), CHAIN_TASKS_MAX)?;
+        let connected = self.connected(tenant, task, after);
+        at_most("tasks of one chain", connected, CHAIN_TASKS_MAX)?;
+        // No path has more tasks than its chain.
+        if connected <= CHAIN_DEPTH_MAX {
+            return Ok(());
+        }
+
         let mut above = BTreeMap::new();
         let mut below = BTreeMap::new();
         let before = after.tasks.iter().map(|awaited| self.height(tenant, *awaited, &mut above)).max();
@@ -185,17 +191,21 @@ impl Graph {
     /// The size of the resulting connected component. Counting stops just above the limit.
     fn connected(&self, tenant: TenantId, task: TaskId, after: &After) -> usize {
         let mut visited = BTreeSet::from([task]);
-        let mut found = vec![task];
-        while let Some(at) = found.pop() {
-            let awaited = if at == task { Some(after) } else { self.after(tenant, at).map(|after| &**after) };
-            let before = awaited.into_iter().flat_map(|after| after.tasks.iter().copied());
-            // The present links of the task are not counted: the new ones take their place.
-            let behind =
-                self.successors(tenant, at).filter(|next| *next != task || after.tasks.contains(&at));
-            for next in before.chain(behind) {
-                if visited.insert(next) {
-                    found.push(next);
+        // Each task with the one that it was reached from, which needs no lookup.
+        let mut found = vec![(task, task)];
+        while let Some((at, from)) = found.pop() {
+            let mut visit = |next: &TaskId| {
+                if *next != from && visited.insert(*next) {
+                    found.push((*next, at));
                 }
+            };
+            // The present links of the task are not counted: the new ones take their place.
+            let awaited = if at == task { Some(after) } else { self.after(tenant, at).map(|after| &**after) };
+            if let Some(awaited) = awaited {
+                awaited.tasks.iter().for_each(&mut visit);
+            }
+            if let Some(successors) = self.successors.get(&(tenant, at)) {
+                successors.iter().for_each(&mut visit);
             }
             if visited.len() > CHAIN_TASKS_MAX {
                 break;
