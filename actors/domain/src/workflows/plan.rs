@@ -83,9 +83,10 @@ impl Plan {
     pub fn of(definition: &Definition) -> Self {
         let mut steps: Vec<PlannedStep> = Vec::new();
         let rollout = definition.hosts.as_deref().filter(|_| definition.is_rollout()).cloned().map(Arc::new);
-        let defined = definition.steps();
-        let mut positions: BTreeMap<&str, usize> = BTreeMap::new();
-        for step in defined.iter() {
+        let mut positions: BTreeMap<Box<str>, usize> = BTreeMap::new();
+        let mut conditional_approvals: Vec<usize> = Vec::new();
+        for mut planned in definition.steps().into_owned() {
+            let step = &planned;
             let position = |name: &String| positions.get(name.as_str()).copied();
             let mut needs: Vec<usize> = step.needs.iter().filter_map(position).collect();
             // Steps wait for the set-up by a rule of their own, because a retry that repeats it may keep them.
@@ -118,13 +119,12 @@ impl Plan {
                 .extend(among_ancestors(named.filter_map(|path| Some(path.get(1)?.as_str())).collect()));
             // It evaluates the expressions of these approvals again.
             let approvals =
-                ancestors.iter().map(|ancestor| &steps[*ancestor]).filter(|it| it.is_conditional_approval());
-            decision_reads.extend(approvals.flat_map(|approval| &approval.decision_reads));
+                Vec::from_iter(conditional_approvals.iter().copied().filter(|it| ancestors.contains(it)));
+            decision_reads.extend(approvals.iter().flat_map(|approval| &steps[*approval].decision_reads));
             action_reads.iter().chain(&decision_reads).for_each(|read| steps[*read].is_read = true);
             matrix_reads.iter().for_each(|read| steps[*read].feeds_matrix = true);
             // An invalid value may have waived an approval, so no step after that one may overlook it.
-            let may_pass_approval =
-                !step.is_finally && ancestors.iter().any(|it| steps[*it].is_conditional_approval());
+            let may_pass_approval = !step.is_finally && !approvals.is_empty();
             let unchecked_parameters = if may_pass_approval {
                 BTreeSet::new()
             } else {
@@ -137,28 +137,31 @@ impl Plan {
             let each_host = definition.hosts_of(step).filter(|hosts| hosts.is_each()).zip(own.hosts.take());
             let each_host =
                 each_host.map(|(hosts, copy)| Hosts { run: hosts.run, wait: hosts.wait, ..*copy });
-            let mut planned = step.clone();
+            let is_read = step.options.is_whole_task || step.workspace().is_some_and(|it| it.is_set_up);
             if has_set_up && (text.contains("run.commit") || text.contains("ESCAPEMENT_RUN_COMMIT")) {
                 planned.options.change(|options| options.reads_commit = true);
             }
-            if rollout.is_some() && !step.precedes_rollout() {
+            if rollout.is_some() && !planned.precedes_rollout() {
                 planned.options.change(|options| options.rollout.clone_from(&rollout));
             }
-            positions.entry(&step.name).or_insert(steps.len());
+            positions.entry(planned.name.as_str().into()).or_insert(steps.len());
             steps.push(PlannedStep {
+                name: planned.name.as_str().into(),
                 step: planned,
                 each_host,
-                name: step.name.as_str().into(),
                 needs,
                 ancestors,
                 action_reads,
                 decision_reads,
                 unchecked_parameters,
-                is_read: step.options.is_whole_task || step.workspace().is_some_and(|it| it.is_set_up),
+                is_read,
                 feeds_matrix: false,
                 rules,
                 definition: sealed,
             });
+            if steps.last().is_some_and(PlannedStep::is_conditional_approval) {
+                conditional_approvals.push(steps.len() - 1);
+            }
         }
 
         let mut plan = Self { steps, parameters: definition.parameters.clone() };

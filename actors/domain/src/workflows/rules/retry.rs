@@ -44,7 +44,10 @@ impl ApplyContext<'_> {
         else {
             return self.check_values_kept(self.own_task(reopening.task)?, reopening.binding.as_deref());
         };
-        check_first_step(recalled, definition.open_definition().map_or(0, |it| it.steps().len()))?;
+        let opened = definition.open_definition();
+        // Adding the implicit steps copies the written ones, which are usually enough to tell.
+        check_first_step(recalled, opened.as_ref().map_or(0, |it| it.action.steps().len()))
+            .or_else(|_| check_first_step(recalled, opened.as_ref().map_or(0, |it| it.steps().len())))?;
 
         let Some(skip) = &recalled.skip else { return Ok(()) };
         let plan = Plan::of_sealed(definition);
