@@ -95,7 +95,7 @@ impl TaskService<'_> {
         let mut errors = relation_errors(definition, &find, &find_calendar, &hooks);
         if let Some(rollout) = id.and_then(|id| self.repeating_rollout(caller, id, planned, &find)) {
             let field = if definition.hosts.is_some() { "/hosts" } else { "/action/steps" };
-            let detail = repeated_fleet_error(rollout.name.unscoped(), definition.name.unscoped());
+            let detail = repeated_fleet_error(caller.name_in(&rollout), caller.name_in(definition));
             errors.push(ValidationError { pointer: field.into(), detail });
         }
 

@@ -4,6 +4,7 @@
 //! started it, the ledger's rule decides. A request for a date could also get a time that the ledger does not list. Its
 //! values and hosts then decide, as they do from format 26 on.
 
+use escapement_base::braces;
 use escapement_base::timestamp::{Span, Timestamp};
 use escapement_domain::executions::state::Occurrence;
 use escapement_domain::starts::counting::overrides;
@@ -24,7 +25,7 @@ fn overrides_values(task: &Task, definition: &Definition, row: &ExecutionRow, at
 
     // A row does not tell a given value from one that the run has read or filled in.
     let mut fixed = definition.parameters.clone();
-    fixed.retain(|_, it| it.from.is_none() && it.default.as_deref().is_none_or(|text| !text.contains("{{")));
+    fixed.retain(|_, it| it.from.is_none() && !it.default.as_deref().is_some_and(braces::occur_in));
     overrides(&fixed, &by_name(regular.as_ref()), &values)
 }
 
