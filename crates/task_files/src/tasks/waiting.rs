@@ -36,7 +36,7 @@ pub(crate) struct StepWait {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "06:00")]
     until: Option<String>,
-    /// The name of an event. The first matching one since the run began is the step's result.
+    /// The name of an event. The first matching one since the run was created is the step's result.
     #[serde(skip_serializing_if = "Option::is_none")]
     event: Option<String>,
     /// JSON Pointers into the event's payload, with the values that they must equal. A request may have an expression here.
