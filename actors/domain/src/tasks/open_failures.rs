@@ -1,8 +1,9 @@
 //! The failures of an on-demand task, or of runs without a verdict, that no success has made up for.
 //! The list of problems and incidents both follow them.
 //!
-//! A regular success ends all failures. An extra one ends only those of extra runs. If it was narrowed, it ends only those of
-//! runs that were narrowed to its hosts. No success ends the failure of a newer run. The ledger has that rule for runs with a verdict.
+//! A regular success ends all failures. An extra one ends only those of extra runs. If it was narrowed, it ends only those that
+//! narrowed runs had on its hosts. Such a failure also outlasts every success that has skipped its host.
+//! No success ends the failure of a newer run. The ledger has that rule for runs with a verdict.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,9 +16,7 @@ use super::state::{LastExecution, Task};
 use crate::executions::inputs::{ExecutionInputs, StartOptions};
 use crate::executions::state::{Execution, Occurrence, Status};
 use crate::starts::counting::RunRole;
-
-/// What the name of a host counts for. There can be thousands, too many to measure at each change of a task.
-const HOST_BYTES: usize = 64;
+use crate::workflows::rules::undone_hosts::{HOST_BYTES, UndoneHosts};
 
 /// The place of a run among the runs of its task. A manual retry does not change it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +64,7 @@ pub struct OpenFailures {
     order: RunOrder,
     /// The place of the newest regular run among them.
     regular: Option<RunOrder>,
-    /// If all of them were narrowed: those of their hosts that no success has had since.
+    /// If all of them were narrowed: the hosts on which they have failed, and no run has succeeded since.
     hosts: Option<BTreeSet<Arc<str>>>,
 }
 
@@ -77,7 +76,7 @@ footprint! {
 }
 
 impl OpenFailures {
-    fn add(&mut self, run: &Execution, ended: LastExecution, order: RunOrder) {
+    fn add(&mut self, run: &Execution, ended: LastExecution, order: RunOrder, undone: &UndoneHosts) {
         if !self.order.outlasts(order, ended.finished_at) {
             self.latest = ended;
             self.order = order;
@@ -86,28 +85,30 @@ impl OpenFailures {
             self.regular = Some(order);
         }
         match (&mut self.hosts, &run.options().hosts) {
-            (Some(hosts), Some(narrowed)) => hosts.extend(narrowed.iter().cloned()),
+            (Some(hosts), Some(narrowed)) => hosts.extend(undone.failed_among(narrowed).iter().cloned()),
             _ => self.hosts = None,
         }
     }
 
     /// Takes a success into account, and returns whether that has ended all of them.
-    fn end_with(&mut self, run: &Execution, order: RunOrder, now: Timestamp) -> bool {
+    fn end_with(&mut self, run: &Execution, order: RunOrder, now: Timestamp, undone: &UndoneHosts) -> bool {
         let is_recent = !self.order.outlasts(order, now);
         if run.role().is_regular() {
             self.regular.take_if(|it| !it.outlasts(order, now));
-            return is_recent;
-        }
-        if self.regular.is_some() {
+        } else if self.regular.is_some() {
             return false;
         }
 
-        let Some(narrowed) = &run.options().hosts else { return is_recent };
-        let Some(hosts) = &mut self.hosts else { return false };
-        for host in narrowed.iter() {
-            hosts.remove(host);
+        let narrowed = run.options().hosts.as_ref().filter(|_| !run.role().is_regular());
+        let Some(hosts) = &mut self.hosts else { return is_recent && narrowed.is_none() };
+        let remains =
+            |host: &Arc<str>| undone.absent.contains(host) || narrowed.is_some_and(|it| !it.contains(host));
+        if !hosts.iter().any(remains) {
+            // After an older success the hosts stay, or a success on any other host would end the newer failure.
+            return is_recent;
         }
-        is_recent && hosts.is_empty()
+        hosts.retain(remains);
+        false
     }
 }
 
@@ -126,18 +127,18 @@ impl Task {
     }
 
     /// Updates its open failures with the end of a run that counts for its health.
-    pub(crate) fn note_outcome(&mut self, run: &Execution, ended: LastExecution) {
+    pub(crate) fn note_outcome(&mut self, run: &Execution, ended: LastExecution, undone: &UndoneHosts) {
         let order = RunOrder::of(run.occurrence, run.scheduled_at, run.binding.as_deref());
         let is_open = self.activity.carryover.open_failures.is_some();
 
         if ended.status.is_failure() && (is_open || !order.has_verdict || self.rules.is_on_demand()) {
             self.change_open_failures(|open| {
                 let none = OpenFailures { latest: ended, order, regular: None, hosts: Some(BTreeSet::new()) };
-                open.get_or_insert_with(|| Box::new(none)).add(run, ended, order);
+                open.get_or_insert_with(|| Box::new(none)).add(run, ended, order, undone);
             });
         } else if ended.status == Status::Succeeded && is_open {
             self.change_open_failures(|open| {
-                open.take_if(|it| it.end_with(run, order, ended.finished_at));
+                open.take_if(|it| it.end_with(run, order, ended.finished_at, undone));
             });
         }
     }

@@ -14,6 +14,7 @@ use crate::state::ClusterState;
 use crate::state::accounts::size_of_value;
 use crate::state::evolve::{not_handled, result_in};
 use crate::tasks::state::LastExecution;
+use crate::workflows::rules::undone_hosts::UndoneHosts;
 
 impl ClusterState {
     pub(crate) fn evolve_execution(&mut self, record: &Record) {
@@ -176,6 +177,10 @@ impl ClusterState {
             self.move_watermarks(&open, result_in(&record.event));
         }
         self.callee_ended(&open, status, &record.event);
+        let undone = match self.workflows.any_run(id) {
+            Some(run) => run.undone.clone(),
+            None => UndoneHosts::of_action(&open, status),
+        };
         if open.rules.is_workflow() {
             self.workflows.forget(id);
         }
@@ -189,7 +194,7 @@ impl ClusterState {
         let ended =
             LastExecution { id, status, scheduled_at: open.scheduled_at, finished_at: record.header.at };
         if has_roles && !task.rules.ignores(open.role()) {
-            task.note_outcome(&open, ended);
+            task.note_outcome(&open, ended, &undone);
         }
         match status {
             _ if task.rules.ignores(open.role()) => {}

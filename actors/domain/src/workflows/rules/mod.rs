@@ -27,6 +27,7 @@ mod run;
 mod skips;
 mod split;
 mod stalls;
+pub(crate) mod undone_hosts;
 mod values;
 mod waits;
 mod workspace;
@@ -301,6 +302,9 @@ impl ClusterState {
             if status.is_failure() && Capability::RunNumbers.is_in(format) {
                 run.note_failure(step, open, event);
             }
+            if Capability::RunRoles.is_in(format) {
+                run.note_undone_end(step, open, status);
+            }
             // Only the lack of a host skips a step that was queued.
             run.note_reach(step, (status == Status::Skipped).then_some(&SkipReason::HostUnavailable { since: Since }));
             run.ended(step, item, open.id, status, result_in(event));
@@ -344,6 +348,14 @@ impl ClusterState {
 
     /// Updates runs for a record, before the record changes tasks and executions.
     pub(crate) fn evolve_workflows(&mut self, record: &Record) {
+        if let Event::TaskSkipped { occurrence: Occurrence::Step { run, step, .. }, reason, binding, .. } =
+            &record.event
+            && self.supports(Capability::RunRoles)
+        {
+            self.workflows
+                .change(*run, |run| run.note_undone_skip((*step).into(), binding.as_deref(), reason));
+        }
+
         let tenant = record.header.tenant;
         match &record.event {
             Event::TaskStarted { execution, attempt, holder: Holder::Cluster { .. }, .. } => {

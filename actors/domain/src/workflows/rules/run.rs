@@ -15,6 +15,7 @@ use super::by_host::{HostProgress, HostStep};
 use super::calls::{CallMove, error_in, error_line_in};
 use super::reach::Reach;
 use super::rollout::Rollout;
+use super::undone_hosts::UndoneHosts;
 use crate::executions::error_line::LineDigest;
 use crate::executions::state::{CancelCause, Execution, Occurrence, Status};
 use crate::messages::command::Reopening;
@@ -90,6 +91,8 @@ pub struct WorkflowRun {
     /// The last line on standard error of the step that failed first.
     #[serde(with = "Since::<26>")]
     pub(super) error_line: Option<LineDigest>,
+    #[serde(with = "Since::<26>")]
+    pub(crate) undone: UndoneHosts,
     /// Derived from the definition.
     #[serde(skip)]
     pub(super) plan: Arc<Plan>,
@@ -101,7 +104,7 @@ pub struct WorkflowRun {
 footprint! {
     WorkflowRun, 336 {
         tenant: tenant;
-        heap: definition, requesters, to_stop, steps, calls, first_failure, workspace_host, hosts, waits;
+        heap: definition, requesters, to_stop, steps, calls, first_failure, workspace_host, hosts, waits, undone;
         flat: version, round, forced, stopped, is_called, is_trailing, leading_call, has_acted,
             is_workspace_unused, reach, is_held, is_awaited, error_line, counted_bytes;
         free: plan = "counted in `Workflows::plan_users`";
@@ -241,6 +244,7 @@ impl WorkflowRun {
             is_held: false,
             is_awaited: false,
             error_line: None,
+            undone: UndoneHosts::default(),
             steps: vec![StepState::default(); plan.steps.len()],
             plan,
             counted_bytes: 0,

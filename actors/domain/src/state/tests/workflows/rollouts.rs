@@ -225,3 +225,18 @@ fn a_narrowed_success_ends_only_the_failures_of_runs_on_its_hosts() {
         .expect("resolved");
     assert!(!world.task(TASK).is_failing());
 }
+
+#[test]
+fn a_narrowed_run_needs_a_success_only_on_the_hosts_on_which_it_has_failed() {
+    let mut world = World::with_agents("a b", &on(each()));
+
+    for (only, failing, is_failing) in [("a b", "b", true), ("a", "", true), ("b", "", false)] {
+        let hosts = Some(Arc::new(only.split(' ').map(Into::into).collect()));
+        let jobs = vec![NewJob { hosts, ..NewJob::default() }];
+        world.client(StartRequest::Run { task: TASK, jobs, override_reason: None }.into()).expect("started");
+        for host in only.split(' ') {
+            world.end_on(host, if host == failing { failed() } else { succeeded() });
+        }
+        assert_eq!(world.task(TASK).is_failing(), is_failing, "{only}");
+    }
+}

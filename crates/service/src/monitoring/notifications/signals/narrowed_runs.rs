@@ -77,10 +77,12 @@ impl Translator<'_> {
             }
         }
 
-        // In doubt the incident ends, because a large fleet may never be complete.
+        // In doubt the incident ends, because a large fleet may never be complete. It stays while the list has its problem.
+        let is_listed =
+            || self.service.find_task(self.caller.tenant(), run.task).is_some_and(|task| task.is_failing());
         subject.kind == IncidentKind::Failure
             && self.skipped_hosts(run).await.is_some_and(|hosts| !hosts.is_empty())
-            && self.have_all_recovered(subject, now).await == Some(false)
+            && (is_listed() || self.have_all_recovered(subject, now).await == Some(false))
     }
 
     /// The hosts that were unavailable for a run.
