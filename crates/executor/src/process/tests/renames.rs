@@ -12,11 +12,11 @@ async fn run_step(host: &Path, script: &str) -> AttemptEnd {
 }
 
 pub(super) async fn run_action(host: &Path, step: usize, action: Action) -> AttemptEnd {
-    // The names of attempts, and so their links, must differ between concurrent tests.
+    // The names of attempts, and so their links, must differ between concurrent tests, also in other processes.
     static TOKEN: AtomicU64 = AtomicU64::new(1_000);
 
     let mut order = order(action);
-    order.fencing_token = TOKEN.fetch_add(1, Ordering::Relaxed);
+    order.fencing_token = (u64::from(std::process::id()) << 16) + TOKEN.fetch_add(1, Ordering::Relaxed);
     let directory = host.join(format!("workspaces/{}.1.1", order.execution));
     if !directory.exists() {
         workspace_directory::create(&directory, None).unwrap();
