@@ -132,8 +132,7 @@ fn an_apply_removes_no_parameter_that_an_unfinished_run_passes_unless_forced() {
     run(&api, &caller);
 
     // The run keeps the call that its task no longer has.
-    replace(&api, &caller, &parcel(json!({})));
-    let change = json!({ "tasks": [label(json!({}))] });
+    let change = json!({ "tasks": [label(json!({})), parcel(json!({}))] });
     assert_eq!(api.post(APPLY, &change).expect(409)["code"], "force_required");
     assert!(breakage(&api.post(APPLY, &with(change, json!({ "force": true })))).contains("`parcel`"));
 }

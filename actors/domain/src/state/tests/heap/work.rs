@@ -293,9 +293,15 @@ fn runs() -> Vec<Case> {
 impl World {
     /// Applies only the first record of a request, as when the work of the entry has run out.
     fn begin(&mut self, request: Request) {
+        self.apply_first(1, request);
+    }
+
+    fn apply_first(&mut self, records: usize, request: Request) {
         let mut ahead = World { replica: self.replica.fork(), records: Vec::new(), ..*self };
         ahead.submit(request);
-        self.replica.evolve(&ahead.records[0]);
+        for record in &ahead.records[..records] {
+            self.replica.evolve(record);
+        }
     }
 
     fn answer_dates(&mut self) {
@@ -351,7 +357,8 @@ fn dates() -> Vec<Case> {
             world.start_job(SHARED, &awaiting_event(), NewJob::default());
         }),
         Case::new("events for waits", |world, item| {
-            world.begin(Request::PublishEvent { name: "paid".into(), payload: item.json() });
+            // The second record ends its dispatch, without which the next event would not be offered to waits.
+            world.apply_first(2, Request::PublishEvent { name: "paid".into(), payload: item.json() });
         })
         .after(|world, _| world.start_job(SHARED, &awaiting_event(), NewJob::default())),
     ]

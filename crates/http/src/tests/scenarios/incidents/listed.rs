@@ -70,7 +70,8 @@ fn await_message(api: &Client, event: &str) -> Message {
 #[test]
 fn a_run_that_waits_for_a_worker_and_the_nights_behind_it_are_one_incident() {
     let api = start();
-    api.create(&unserved("reindex"));
+    // This clock jumps past the later nights by a quarter of an hour, which must not count as an outage.
+    api.create(&with(unserved("reindex"), json!({ "misfire": { "policy": "run_latest", "grace": "1h" } })));
     api.pass(DAY_MS);
     api.pass(14 * MINUTE_MS);
     assert!(incidents(&api).is_empty());
