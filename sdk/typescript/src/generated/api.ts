@@ -4812,7 +4812,7 @@ export interface components {
             again?: boolean;
             /**
              * Format: int32
-             * @description Maximum concurrent executions. Default: `1`.
+             * @description Maximum concurrent executions. Above 1, they also run beside the task's other executions. Default: `1`.
              */
             concurrency?: number;
             /**
@@ -10459,7 +10459,7 @@ export interface components {
              * @example 10m
              */
             duration?: string | null;
-            /** @description The name of an event. The first matching one since the run began is the step's result. */
+            /** @description The name of an event. The first matching one since the run was created is the step's result. */
             event?: string | null;
             /** @description A CEL expression on `event`, `parameters` and `run.business_date` that must be true. */
             expression?: string | null;
