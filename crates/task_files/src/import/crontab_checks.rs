@@ -10,14 +10,14 @@ use super::crontab_shell::{WAIT, base_name};
 
 /// Stops a line that calls `date` in a requested run or a retry for another day.
 const DATE_CHECK: &str = include_str!("crontab_date_check.sh");
-/// Replaces `pipefail`, which older versions of dash lack, and which would also change the line's conditions. A shell runs the trap
-/// only after the whole pipeline has ended.
+/// Replaces `pipefail`, which older versions of dash lack, and which would also change the line's conditions. It opens a subshell
+/// for the line, so the trap runs only after the line has ended. Bash would otherwise run it before it has started all commands of the pipeline.
 const PIPELINE_CHECK: &str = include_str!("crontab_pipeline_check.sh");
 /// Encloses each command before a pipe. `||` would suspend `set -e` in it, and `exec` would drop the trap without the inner subshell.
 const STAGE_START: &str = "(trap check_status EXIT; ( ";
 const STAGE_END: &str = "; ))";
-/// Without a further command, Bash runs a final subshell in its own process, and loses the trap.
-const EXIT: &str = "\nexit";
+/// Closes the subshell. Without a further command, Bash would run that in its own process, and lose the trap.
+const EXIT: &str = "\n)\nexit";
 
 /// The parser nests these against the shell's precedence if there are redirections, so only the order of their parts counts.
 const FLATTENED: [&str; 6] =
@@ -30,9 +30,9 @@ const PIPES: [&str; 2] = ["|", "|&"];
 /// The line with the checks that it needs, in the syntax of a POSIX shell.
 pub(super) fn with_checks(line: &str) -> String {
     let date_check = if calls_date(line) { DATE_CHECK } else { "" };
-    let (commands, end) = line.strip_suffix(WAIT).map_or((line, EXIT), |commands| (commands, WAIT));
+    let (commands, wait) = line.strip_suffix(WAIT).map_or((line, ""), |commands| (commands, WAIT));
     match with_checked_stages(commands) {
-        Some(checked) => format!("{date_check}{PIPELINE_CHECK}{checked}{end}"),
+        Some(checked) => format!("{date_check}{PIPELINE_CHECK}{checked}{wait}{EXIT}"),
         None => format!("{date_check}{line}"),
     }
 }
