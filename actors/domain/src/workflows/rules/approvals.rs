@@ -29,7 +29,9 @@ impl ClusterState {
 
     /// The open executions of a tenant that wait for an approval.
     pub fn waiting_approvals(&self, tenant: TenantId) -> impl Iterator<Item = &Execution> {
-        let runs = self.workflows.runs.values().filter(move |run| run.tenant == tenant);
+        // An approval is no `wait` step, so its run is active. That leaves out a backlog of runs that wait for events.
+        let active = self.workflows.waits.active.iter().filter_map(|id| self.workflows.runs.get(id));
+        let runs = active.filter(move |run| run.tenant == tenant);
         let open = runs.flat_map(|run| run.open_steps()).filter_map(|id| self.executions.get(&id));
         open.map(|open| &**open).filter(|open| self.approval_of(open).is_some())
     }

@@ -57,9 +57,18 @@ impl ClusterState {
 
     /// Lets the runs lead for which others may wait since a limit or an overlap policy has changed.
     pub(crate) fn promote_holders(&mut self, tenant: TenantId) {
-        let trailing = self.workflows.runs.iter().filter(|(_, run)| run.is_trailing && run.tenant == tenant);
+        debug_assert!(
+            self.workflows
+                .runs
+                .iter()
+                .all(|(id, run)| run.is_trailing == self.workflows.trailing.contains(&(run.tenant, *id))),
+            "the index has the runs that do not lead"
+        );
+
+        let trailing =
+            self.workflows.trailing.range((tenant, ExecutionId(0))..=(tenant, ExecutionId(u128::MAX)));
         let holders =
-            trailing.filter_map(|(id, _)| self.executions.get(id)).filter(|open| self.may_block_others(open));
+            trailing.filter_map(|(_, id)| self.executions.get(id)).filter(|open| self.may_block_others(open));
         for id in Vec::from_iter(holders.map(|open| open.id)) {
             self.promote(id);
         }

@@ -72,6 +72,8 @@ pub(crate) struct Workflows {
     /// The plans that the runs of each tenant use, by their definition.
     plan_users: Counted<(TenantId, Body), PlanUsers>,
     waits: waits::WaitIndex,
+    /// The runs that do not [lead].
+    trailing: BTreeSet<(TenantId, ExecutionId)>,
     pub(crate) held: Tally,
 }
 
@@ -81,6 +83,7 @@ account! {
         free:
             due = "an entry is small beside its run",
             waits = "an entry is small beside its run",
+            trailing = "an entry is small beside its run",
             plans = "counted with `plan_users`",
             held = "the account below format 25";
     }
@@ -168,6 +171,7 @@ impl Workflows {
 
     fn release(&mut self, id: ExecutionId, run: &WorkflowRun) {
         self.waits.update(id, run, false);
+        self.trailing.remove(&(run.tenant, id));
         self.held.remove(run.tenant, run.counted_bytes);
 
         let key = (run.tenant, Body(run.definition.clone()));
@@ -197,6 +201,7 @@ impl Workflows {
             .for_each(|(id, run)| self.waits.update(*id, run, false));
         self.runs.retain(|_, run| run.tenant != tenant);
         self.plan_users.retain(|(owner, _), _| *owner != tenant);
+        self.trailing.retain(|(owner, _)| *owner != tenant);
         self.held.forget(tenant);
         self.due.remove(&tenant);
     }
@@ -210,6 +215,11 @@ impl Workflows {
         run.end_matrices();
         if run.waits.is_some() {
             self.waits.update(id, run, true);
+        }
+        if run.is_trailing {
+            self.trailing.insert((run.tenant, id));
+        } else {
+            self.trailing.remove(&(run.tenant, id));
         }
         let bytes = run.bytes();
         self.held.replace(run.tenant, std::mem::replace(&mut run.counted_bytes, bytes), bytes);
