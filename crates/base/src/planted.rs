@@ -211,6 +211,8 @@ pub enum Bug {
     UnorderedRerun,
     /// Any event with its name ends a wait.
     UnfilteredWait,
+    /// An event is matched against only the first of the waits for its name.
+    OverlookedWait,
     /// A manual retry runs beside its task, whatever the overlap policy is.
     OverlappingRetry,
     /// Queued runs with a watermark all start when their task begins to allow overlap.

@@ -35,6 +35,7 @@ fn each_invariant_of_a_batch_finds_its_planted_bug() {
     for (bug, invariant) in [
         (Bug::StaleOutcome, "same-date"),
         (Bug::UnfilteredWait, "same-date"),
+        (Bug::OverlookedWait, "event-received"),
         (Bug::RepeatedDate, "date-once"),
         (Bug::UnorderedRerun, "rerun-order"),
     ] {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use escapement_base::day::Day;
 use escapement_base::identifier::{TaskId, TenantId};
 use escapement_base::json::{Json, quoted};
+use escapement_base::planted::Bug;
 
 use super::Offer;
 use crate::dependencies::by_date::{
@@ -140,7 +141,8 @@ impl ApplyContext<'_> {
     fn offer_event(&mut self, tenant: TenantId) -> bool {
         let Some((sequence, offer)) = self.replica.by_date.next_offer(tenant) else { return false };
         let listeners = self.replica.workflows.listeners(tenant, &offer.name, offer.after);
-        let listeners = Vec::from_iter(listeners.take(OFFERED_PER_TURN_MAX + 1));
+        let most = if Bug::OverlookedWait.is_planted() { 1 } else { OFFERED_PER_TURN_MAX + 1 };
+        let listeners = Vec::from_iter(listeners.take(most));
         let document = offer.document();
         self.charge(JSON_BYTE_COST * document.size());
         let event = document.text().and_then(Json::parse).unwrap_or_else(Json::null);
