@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::inputs::{Caller, ExecutionInputs, StartOptions};
 use crate::hosts::loan::Lent;
 use crate::hosts::{AgentId, agent_id};
+use crate::tasks::definition::Overlap;
 use crate::tasks::scheduling_rules::SchedulingRules;
 use crate::tasks::sealed::Sealed;
 
@@ -320,6 +321,16 @@ impl Execution {
             Occurrence::Backfill { .. } => self.options().is_catch_up || self.options().is_exclusive,
             _ => !self.is_delayed(),
         }
+    }
+
+    /// Whether its host must keep it apart from the task's lent occurrences.
+    ///
+    /// A host can skip an occurrence, but cannot make it wait. A backfill must not cost an occurrence, so it never counts.
+    #[must_use]
+    pub fn excludes_lent_starts(&self) -> bool {
+        self.rules.offline.is_some()
+            && self.rules.overlap == Overlap::Skip
+            && !matches!(self.occurrence, Occurrence::Backfill { .. })
     }
 
     /// The agent that holds its running attempt.

@@ -94,6 +94,23 @@ fn the_host_and_not_the_cluster_starts_a_lent_occurrence() {
 }
 
 #[test]
+fn a_host_skips_no_lent_occurrence_for_a_backfill() {
+    let mut world = World::with_agents("a", &on(named("a")));
+    world.create(2, &Definition { overlap: Overlap::Skip, ..offline() }, Some(minute(1).0));
+    world.lend();
+    let instants = [1_000, 2_000].into_iter().map(Timestamp).collect();
+    world.client(Request::Backfill { task: TASK, instants, concurrency: 1 }).expect("begins");
+    assert!(!world.only_open().excludes_lent_starts());
+
+    world.pass_to(1);
+    world.report_lent(1, LentDecision::Started);
+    assert_eq!(world.open().len(), 2);
+    for open in world.open() {
+        assert_eq!(open.excludes_lent_starts(), open.scheduled_at == minute(1));
+    }
+}
+
+#[test]
 fn a_report_may_precede_the_wheel() {
     let mut world = World::with_loan();
     world.now = minute(1).0 - 1;

@@ -22,7 +22,6 @@ use escapement_domain::hosts::protocol::{
 use escapement_domain::hosts::{AgentEnd, AgentId, AgentRequest, AttemptUpdate, KUBERNETES_FACT};
 use escapement_domain::messages::command::{AttemptOutcome, AttemptResult};
 use escapement_domain::state::ClusterState;
-use escapement_domain::tasks::definition::Overlap;
 use escapement_history::output::UploadedOutput;
 
 use super::batches::{BatchPart, UPDATES_BYTES_MAX, encoded_bytes};
@@ -409,15 +408,13 @@ fn response(node: NodeId, News { attempts, loans, admission, .. }: News) -> Sync
 /// The attempts that an agent holds, without positions and orders.
 fn assignments(state: &ClusterState, agent: &AgentId, given_up: &[AttemptId]) -> Vec<Assignment> {
     let all = state.attempts_of(agent).filter_map(|open| {
-        let is_exclusive =
-            open.rules.offline.is_some() && open.rules.overlap == Overlap::Skip && open.takes_turns();
         Some(Assignment {
             id: (open.id, open.grant()?.token),
             lost_after: open.rules.contact_timeout(),
             is_bound: state.is_bound(open),
             is_cancelled: open.cancelling.is_some(),
             is_lent: open.grant()?.holder.lent().is_some(),
-            exclusive_task: is_exclusive.then_some(open.task),
+            exclusive_task: open.excludes_lent_starts().then_some(open.task),
             stored: Position::default(),
             order: None,
         })
