@@ -62,7 +62,9 @@ impl TaskSchedule {
                     format!("must be a time that the task's calendars allow; `{calendar}` forbids {to}");
                 Err(unschedulable("/to", detail))
             }),
-            OccurrenceOverride::Skip | OccurrenceOverride::Restore => Ok(()),
+            OccurrenceOverride::Skip | OccurrenceOverride::Restore | OccurrenceOverride::Covered { .. } => {
+                Ok(())
+            }
         }
     }
 

@@ -258,7 +258,9 @@ fn change_data(event: &Event) -> Value {
         Event::TaskOccurrenceChanged { task, at, change, .. } => {
             let (done, to) = match change {
                 OccurrenceOverride::Skip => ("skip", None),
-                OccurrenceOverride::Move { to } => ("move", Some(*to)),
+                OccurrenceOverride::Move { to } | OccurrenceOverride::Covered { by: to, .. } => {
+                    ("move", Some(*to))
+                }
                 OccurrenceOverride::Restore => ("restore", None),
             };
             json!({ "task_id": task.to_string(), "at": at.to_string(), "do": done, "to": instant(to) })

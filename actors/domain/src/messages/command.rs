@@ -579,6 +579,13 @@ pub enum OccurrenceOverride {
     },
     /// It runs at its scheduled time again.
     Restore,
+    /// It is not run, because an earlier schedule had the occurrence of its date. It then counts as moved to that time.
+    Covered {
+        /// The time of that occurrence.
+        by: Timestamp,
+        /// The format version that added this variant.
+        since: Since<26>,
+    },
 }
 
 /// A task to create.

@@ -357,6 +357,9 @@ impl ClusterState {
                     OccurrenceOverride::Move { to } => {
                         overrides.insert(*at, Override::Move { to: *to, done: false })
                     }
+                    OccurrenceOverride::Covered { by, .. } => {
+                        overrides.insert(*at, Override::Move { to: *by, done: true })
+                    }
                     OccurrenceOverride::Skip | OccurrenceOverride::Restore => overrides.remove(at),
                 });
                 if matches!(change, OccurrenceOverride::Move { .. })

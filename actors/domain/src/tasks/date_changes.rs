@@ -13,6 +13,8 @@ use crate::starts::counting::RunDates;
 
 /// More days than the largest `offset` spans on a calendar with weekends and holidays.
 const COMPARED_DAYS: i32 = 180;
+/// How many dates a new schedule can repeat. Its zone can be more than a day behind the old one.
+const REPEATED_DATES_MAX: usize = 3;
 
 /// A date whose occurrence a new timetable puts on the other side of the present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +67,21 @@ impl Timetable {
     pub fn only_instant_on(&self, date: Day) -> Option<Timestamp> {
         let mut instants = self.instants_on(date);
         instants.next().filter(|_| instants.next().is_none())
+    }
+
+    /// The instants after `now` at which `new` is due for a date that has begun, if each schedule has one instant on that date.
+    pub fn dates_due_again(&self, new: &Self, now: Timestamp) -> impl Iterator<Item = (Day, Timestamp)> {
+        // A frequent schedule stays frequent, even if its bounds or its calendars leave one instant.
+        let is_due_once = |timetable: &Self, date: Day| {
+            let (first, last) = timetable.span_of(date);
+            timetable.schedule.between(Timestamp(first.0 - 1), last).take(2).count() == 1
+        };
+
+        let (_, last) = new.span_of(self.date_of(now));
+        let coming = new.allowed(Timestamp(now.0 + 1), last).take(REPEATED_DATES_MAX);
+        coming
+            .map(move |at| (new.date_of(at), at))
+            .filter(move |(date, _)| is_due_once(self, *date) && is_due_once(new, *date))
     }
 
     /// The instants of a backfill: those of a past range, inclusive, that no calendar forbids.

@@ -221,16 +221,21 @@ pub(crate) fn change_occurrence(
         }
         OccurrenceOverride::Move { to } if to <= now => return Err(Rejection::MovedIntoThePast { to }),
         // A host that is out of contact would run it at both times.
-        OccurrenceOverride::Move { .. } if !is_moved && task.lent_at(at).is_some() => {
+        OccurrenceOverride::Move { .. } | OccurrenceOverride::Covered { .. }
+            if !is_moved && task.lent_at(at).is_some() =>
+        {
             return Err(Rejection::Agent(AgentRejection::OccurrenceLent, Since));
         }
-        OccurrenceOverride::Skip | OccurrenceOverride::Move { .. }
+        OccurrenceOverride::Skip | OccurrenceOverride::Move { .. } | OccurrenceOverride::Covered { .. }
             if present.is_none() && task.activity.overrides.len() >= OVERRIDES_PER_TASK_MAX =>
         {
             let what = "occurrences of one task that are skipped or moved".into();
             return Err(Rejection::TooMany { what, limit: OVERRIDES_PER_TASK_MAX as u64 });
         }
-        OccurrenceOverride::Skip | OccurrenceOverride::Move { .. } | OccurrenceOverride::Restore => {}
+        OccurrenceOverride::Skip
+        | OccurrenceOverride::Move { .. }
+        | OccurrenceOverride::Restore
+        | OccurrenceOverride::Covered { .. } => {}
     }
     Ok(Event::TaskOccurrenceChanged { slot: task.slot, task: task.id, at, change })
 }

@@ -400,6 +400,9 @@ impl TaskTimeline {
             OccurrenceOverride::Move { to } => {
                 self.overrides.insert(at, ManualOverride::Move { to, ran: false })
             }
+            OccurrenceOverride::Covered { by, .. } => {
+                self.overrides.insert(at, ManualOverride::Move { to: by, ran: true })
+            }
             OccurrenceOverride::Restore => self.overrides.remove(&at),
         };
     }

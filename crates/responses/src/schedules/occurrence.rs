@@ -81,7 +81,9 @@ impl OccurrenceOutcome {
     pub fn of(task: TaskId, at: Timestamp, change: OccurrenceOverride) -> Self {
         let (action, to) = match change {
             OccurrenceOverride::Skip => (Deed::Skip, None),
-            OccurrenceOverride::Move { to } => (Deed::Move, Some(to)),
+            OccurrenceOverride::Move { to } | OccurrenceOverride::Covered { by: to, .. } => {
+                (Deed::Move, Some(to))
+            }
             OccurrenceOverride::Restore => (Deed::Restore, None),
         };
         Self { task_id: task.to_string(), change: OccurrenceChange { at, r#do: action, to } }

@@ -40,7 +40,13 @@ impl TaskService<'_> {
         changes: TaskChangeRequests,
     ) -> Result<Changed, TaskChangeError> {
         let named = named_by(&changes);
+        let changed = changes.items.iter().filter_map(|(_, it)| Some((it.task(), it.definition()?)));
+        let rescheduled = Vec::from_iter(changed.filter_map(|(id, new)| self.rescheduled(caller, id, new)));
+
         let committed = self.execute(caller, Intent::ChangeTasks(changes)).await;
+        if committed.is_ok() {
+            self.cover_repeated_dates(caller, rescheduled).await;
+        }
         change_result(committed.map(|committed| committed.accepted), &named)
     }
 

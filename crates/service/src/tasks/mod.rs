@@ -31,6 +31,7 @@ pub(crate) mod preview;
 pub mod redaction;
 pub(crate) mod references;
 pub(crate) mod relations;
+mod repeated_dates;
 pub mod resuming;
 pub mod schedules;
 pub(crate) mod secret_values;

@@ -353,6 +353,7 @@ impl Fold<'_> {
         row.moved.remove(&at);
         match change {
             OccurrenceOverride::Move { to } => drop(row.moved.insert(at, Some(to))),
+            OccurrenceOverride::Covered { .. } => drop(row.moved.insert(at, None)),
             // An occurrence that was moved beyond its own time is skipped without a further record.
             OccurrenceOverride::Skip if row.next.is_none_or(|next| at < next) => {
                 let entry = row.entry(task, at, Excuse::outcome("skipped", actor, None));

@@ -450,11 +450,12 @@ fn upcoming(
     for (at, change) in task.activity.overrides.iter() {
         match change {
             Override::Skip => note(*at, "skipped manually".into()),
-            Override::Move { to, done } => {
+            Override::Move { to, done: true } => {
+                note(*at, format!("does not run: it was already due at {to}"))
+            }
+            Override::Move { to, done: false } => {
                 note(*at, format!("moved manually to {to}"));
-                if !done {
-                    note(*to, format!("moved manually from {at}"));
-                }
+                note(*to, format!("moved manually from {at}"));
             }
         }
     }

@@ -82,6 +82,49 @@ async fn a_night_that_the_schedule_no_longer_has_is_run_for_its_date() {
     );
 }
 
+/// Gives a task another trigger, and returns its next fire.
+async fn reschedule(scene: &Scene, task: TaskId, trigger: Value) -> Option<Timestamp> {
+    let action = json!({ "type": "builtin", "operation": "noop" });
+    let text = json!({ "name": "load", "trigger": trigger, "action": action }).to_string();
+    let tasks = scene.node.service.task_service();
+    let changed =
+        tasks.check_new(&scene.ada, json::parse(text.as_bytes()).expect("JSON"), "").expect("valid");
+    tasks.update_task(&scene.ada, task, None, changed).await.expect("saved").next_fire_at
+}
+
+#[actix_web::test]
+async fn a_later_daily_time_does_not_repeat_a_date_that_is_under_way_or_done() {
+    let scene = Scene::start().await;
+    let task = scene.create("load", json!({ "trigger": cron("0 13 * * *") })).await;
+    scene.pass(Span::hours(1));
+    assert_eq!(reschedule(&scene, task, cron("0 15 * * *")).await, Some(NOW.plus(Span::hours(27))));
+    scene.node.succeed(scene.open_run(task));
+    assert_eq!(reschedule(&scene, task, cron("0 16 * * *")).await, Some(NOW.plus(Span::hours(28))));
+
+    scene.pass(Span::hours(4));
+    assert!(scene.node.replica.read(|state| state.executions().values().next().is_none()));
+    assert_eq!(scene.summary().await, NOTHING);
+
+    scene.pass(DAY);
+    scene.node.succeed(scene.open_run(task));
+    assert_eq!(scene.summary().await, NOTHING);
+}
+
+#[actix_web::test]
+async fn a_new_schedule_runs_today_if_the_date_has_failed_or_has_several_occurrences() {
+    for (has_failed, expression) in [(true, "0 15 * * *"), (false, "0 15,16 * * *")] {
+        let scene = Scene::start().await;
+        let task = scene.create("load", json!({ "trigger": cron("0 13 * * *") })).await;
+        scene.pass(Span::hours(1));
+        if has_failed {
+            scene.node.fail(scene.open_run(task));
+        } else {
+            scene.node.succeed(scene.open_run(task));
+        }
+        assert_eq!(reschedule(&scene, task, cron(expression)).await, Some(NOW.plus(Span::hours(3))));
+    }
+}
+
 #[actix_web::test]
 async fn the_next_success_of_a_frequent_task_leaves_only_a_mention() {
     let scene = Scene::start().await;

@@ -187,6 +187,9 @@ fn pending(fire: &Fire, due: &str, now: Timestamp) -> String {
         Some(FireReason::Skip(SkipReason::ByHand)) => {
             "it is upcoming but will not run: skipped manually".into()
         }
+        Some(FireReason::Moved { to }) if *to <= now => {
+            format!("it is upcoming but will not run at this time: it was already due at {to}")
+        }
         Some(FireReason::Moved { to }) => {
             format!("it is upcoming but will not run at this time: moved manually to {to}")
         }
