@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use escapement_base::codec::Since;
 use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_base::planted::Bug;
 use escapement_base::timestamp::Timestamp;
@@ -16,7 +17,8 @@ use super::view::Reader;
 use super::{PROBLEM_LISTED_FOR, START_GRACE};
 use crate::executions::inputs::ExecutionInputs;
 use crate::executions::state::{CancelCause, Holder, Occurrence};
-use crate::messages::event::{Event, SkipReason};
+use crate::hosts::Hosts;
+use crate::messages::event::{Event, GiveUpCause, SkipReason};
 
 /// The waiting executions without a host that a task follows. The oldest ones are enough to recognize a long wait.
 const FOLLOWED_MAX: usize = 64;
@@ -41,6 +43,9 @@ pub struct LeftOut {
     pub run: ExecutionId,
     /// The attempt of that run.
     round: u32,
+    /// Whether that attempt has given up waiting for the host instead. That is a failure of the run, and is not reported here.
+    #[serde(with = "Since::<26>")]
+    is_given_up: bool,
 }
 
 /// A step's place in one attempt of its run.
@@ -95,8 +100,20 @@ impl WaitRow {
     }
 
     fn leave_out(&mut self, Part { place, run, round }: Part, at: Timestamp) {
-        let since = self.left_out.get(&place).map_or(at, |known| known.since);
-        self.left_out.insert(place, LeftOut { since, at, run, round });
+        let since = match self.left_out.get(&place) {
+            // A rollout skips the further steps of a host that it has given up, with the same reason as `if_offline: skip`.
+            Some(known) if known.is_given_up && (known.run, known.round) == (run, round) => return,
+            Some(known) if !known.is_given_up => known.since,
+            _ => at,
+        };
+        self.left_out.insert(place, LeftOut { since, at, run, round, is_given_up: false });
+    }
+
+    /// A host that an earlier run has left out stays so.
+    fn give_up(&mut self, Part { place, run, round }: Part, at: Timestamp) {
+        if self.left_out.get(&place).is_none_or(|known| known.is_given_up) {
+            self.left_out.insert(place, LeftOut { since: at, at, run, round, is_given_up: true });
+        }
     }
 
     fn move_to(&mut self, execution: ExecutionId, stage: Stage, at: Timestamp) {
@@ -193,6 +210,20 @@ impl Fold<'_> {
                     waits.leave_out(part, now);
                 }
             }
+            Event::TaskFailed {
+                task,
+                execution,
+                ref ended,
+                cause: GiveUpCause::HostUnavailable { .. },
+                ..
+            } if ended.error.as_ref().is_some_and(|error| error.starts_with(Hosts::NOT_STARTED))
+                && self.may_wait(task, execution) =>
+            {
+                let waits = self.waits(task);
+                if let Some(part) = waits.open.remove(&execution).and_then(|followed| followed.part) {
+                    waits.give_up(part, now);
+                }
+            }
             Event::TaskCancelled { task, execution, .. }
             | Event::TaskCompleted { task, execution, .. }
             | Event::TaskFailed { task, execution, .. }
@@ -236,7 +267,8 @@ impl Reader<'_> {
     #[must_use]
     pub fn left_out(&self, task: TaskId) -> BTreeMap<Place, LeftOut> {
         let mut places = self.rows.waits(self.source, task).left_out.clone();
-        places.retain(|_, left_out| self.now.since(left_out.at) <= PROBLEM_LISTED_FOR);
+        places
+            .retain(|_, left_out| !left_out.is_given_up && self.now.since(left_out.at) <= PROBLEM_LISTED_FOR);
         places
     }
 }

@@ -2,9 +2,10 @@
 
 use super::super::agents::{each, named, on, succeeded};
 use super::*;
+use crate::hosts::BatchSize;
 use crate::monitoring::ledger::{Cause, EntryOutcome, Place};
 use crate::starts::NewJob;
-use crate::workflows::{Step, StepWork};
+use crate::workflows::{HostOrder, Step, StepWork};
 
 const TASK: TaskId = TaskId(1);
 
@@ -80,6 +81,31 @@ fn a_host_that_goes_offline_while_its_work_is_queued_is_left_out() {
 
     world.connect("b", false);
     assert_eq!(world.left_out(TASK), [Place::Host("b".into())]);
+}
+
+#[test]
+fn a_host_that_a_rollout_has_given_up_is_not_left_out() {
+    let step = |name: &str| Step::new(name, StepWork::Action(on(each()).action));
+    let steps = [step("stop"), Step { needs: vec!["stop".into()], ..step("start") }];
+    let definition = Definition {
+        action: Action::Workflow { steps: steps.into_iter().collect(), since: Since },
+        host_order: Some(HostOrder::ByHost),
+        ..on(Hosts { batch: vec![BatchSize::Hosts(1)], ..each() })
+    };
+    let mut world = World::with_agents("a", &definition);
+    world.connect("a", false);
+    world.run_patch();
+
+    let queued = world.replica.executions().values().find(|open| open.id.is_step()).cloned().expect("open");
+    let (until, wait) = queued.waits().next().expect("it waits for its host");
+    world.now = until.0;
+    world.scheduler(Request::WaitsOver(vec![(queued.id, wait)])).expect("accepted");
+    while world.replica.left_over() {
+        world.scheduler(Request::Continue).expect("accepted");
+    }
+
+    assert!(world.records.iter().any(|record| matches!(record.event, Event::TaskSkipped { .. })));
+    assert_eq!(world.left_out(TASK), []);
 }
 
 #[test]
