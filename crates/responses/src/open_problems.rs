@@ -22,7 +22,7 @@ pub struct OpenProblemPage {
     /// Pass as `cursor` to get the next page; null on the last page.
     #[schema(required = true)]
     pub next_cursor: Option<String>,
-    /// For up to 100 frequent tasks that have recovered, a failed or missing occurrence of the last day, newest first. They are no problems.
+    /// For up to 100 frequent tasks that have succeeded since, a failed or missing occurrence of the last day, newest first. They are no problems.
     pub recently_failed: Vec<LedgerItem>,
     /// For up to 100 tasks, an occurrence that has succeeded late within the last day, newest first. They are no problems.
     pub recently_late: Vec<LedgerItem>,

@@ -154,7 +154,7 @@ impl Overview {
         let blocking: String =
             blocking_approvals(client, zone).await.into_iter().map(|(_, line)| line).collect();
         let timers = self.counts.as_ref().map_or(0, |counts| counts.pending_timers);
-        let [recovered, late] = self.health.last_day();
+        let [superseded, late] = self.health.last_day();
         let parts = [
             self.health.problems(zone),
             summary + &self.memory.as_deref().map(memory::summary).unwrap_or_default(),
@@ -163,7 +163,7 @@ impl Overview {
             } else {
                 format!("approvals that block later runs\n{blocking}")
             },
-            recovered,
+            superseded,
             late,
             table("running", &self.running, zone, "SINCE", |execution| &execution.started_at),
             table("recent failures", &self.failed, zone, "ENDED", |execution| &execution.finished_at),

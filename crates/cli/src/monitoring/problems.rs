@@ -75,13 +75,15 @@ impl Health {
         text
     }
 
-    /// The sections on what has failed or was late, but needs nobody any more.
+    /// The sections on what has failed or was late, but is no problem any more.
     pub(super) fn last_day(&self) -> [String; 2] {
         self.page().map_or_else(Default::default, |page| {
-            [
-                status_section("recovered in the last day", &page.recently_failed),
-                status_section("late in the last day", &page.recently_late),
-            ]
+            let title = "failed or missed in the last day, and a later run has succeeded";
+            let mut failed = status_section(title, &page.recently_failed);
+            if page.recently_failed.iter().any(|item| item.verdict == "failed") {
+                failed += "a later run does not redo a failed job; list them with `escapement execution dead-letters`\n";
+            }
+            [failed, status_section("late in the last day", &page.recently_late)]
         })
     }
 }
@@ -160,6 +162,24 @@ backup: failed since 2026-03-02 02:00:00
         assert!(health.repeats("node 3 does not respond") && health.repeats(&format!("node 1: {end}")));
         assert!(!health.repeats("node 2 does not respond"));
         assert!(!health.repeats("node 3 does not respond: without a quorum, no task fires"));
+    }
+
+    #[test]
+    fn a_failed_job_that_is_no_problem_comes_with_the_command_that_lists_it() {
+        let job = json!({
+            "task_id": "7", "task_name": "remind", "scheduled_at": "2026-03-02T02:00:00Z", "date": "2026-03-02",
+            "verdict": "failed", "is_problem": true, "reason": null, "execution_id": "9",
+        });
+        let page = json!({
+            "healthy": true, "total": 0, "is_partial": false, "items": [], "next_cursor": null, "recently_failed": [job],
+            "recently_late": [],
+        });
+        let [failed, _] = Health::Known(serde_json::from_value(page).expect("a page")).last_day();
+        assert!(
+            failed.contains("remind") && failed.contains("`escapement execution dead-letters`"),
+            "{failed}"
+        );
+        assert_eq!(health(&[], false).last_day(), ["", ""]);
     }
 
     #[test]

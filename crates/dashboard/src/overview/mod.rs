@@ -154,7 +154,11 @@ pub(crate) async fn show(mut visitor: Visitor) -> Page {
         is_healthy: !is_unknown && list.is_healthy(),
         is_unknown,
         last_day: [
-            recent_section(&visitor, "Recovered in the last day", &list.recently_failed),
+            recent_section(
+                &visitor,
+                "Failed or missed in the last day, and a later run has succeeded",
+                &list.recently_failed,
+            ),
             recent_section(&visitor, "Late in the last day", &list.recently_late),
         ],
         ledger: LedgerGrid::of_tasks(&visitor, &notable_tasks(&visitor, &list).await?, LEDGER_DAYS).await?,

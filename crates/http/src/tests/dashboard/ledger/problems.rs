@@ -68,7 +68,13 @@ async fn a_frequent_task_that_has_recovered_is_named_but_is_no_problem() {
         }
     }
 
-    page_with(&api, "/", Viewer, &["All tasks are healthy", "Recovered in the last day"]).await;
+    page_with(
+        &api,
+        "/",
+        Viewer,
+        &["All tasks are healthy", "Failed or missed in the last day, and a later run has succeeded"],
+    )
+    .await;
     assert_eq!(problems(&api).await["recently_failed"][0]["task_name"], "sync");
 }
 
