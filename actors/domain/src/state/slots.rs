@@ -54,6 +54,7 @@ struct ChunkCache {
     has_overrides: OnceLock<bool>,
     troubled: OnceLock<Selection>,
     one_per_owner: OnceLock<Selection>,
+    with_other_author: OnceLock<Selection>,
 }
 
 /// Some tasks of a chunk, with one bit for each slot.
@@ -90,6 +91,11 @@ impl Chunk {
             let mut seen = BTreeSet::new();
             self.select(|task| seen.insert((task.tenant, &*task.owner)))
         }))
+    }
+
+    /// The tasks here that depend on the rights of an editor who is not their owner.
+    pub fn with_other_author(&self) -> impl Iterator<Item = &Task> {
+        self.selected(*self.1.with_other_author.get_or_init(|| self.select(Task::has_other_author)))
     }
 
     fn select<'a>(&'a self, mut is_selected: impl FnMut(&'a Task) -> bool) -> Selection {

@@ -274,6 +274,20 @@ impl Task {
         self.next.into_iter().chain(self.next_moved().map(|(to, _)| to)).min()
     }
 
+    /// Whether it records somebody other than its owner as its author, or as the author of a call. It may decode the definition.
+    pub(crate) fn has_other_author(&self) -> bool {
+        // The first version was saved by the owner. A transfer renews the author, but keeps the authors of calls.
+        let may_have = self.version > 1 || self.rules.is_workflow();
+        if !may_have || !self.definition.may_use(Capability::OwnerEnforcement) {
+            return false;
+        }
+
+        let Ok(definition) = self.definition.open_definition() else { return false };
+        let mut of_calls = definition.action.steps().iter().filter_map(|step| step.call()?.author.as_ref());
+        definition.author.as_ref().is_some_and(|author| author.subject != self.owner)
+            || of_calls.any(|author| author.subject.as_str() != &*self.owner)
+    }
+
     /// Whether the task is failing, has paused itself, or had its last execution cancelled or skipped.
     pub(crate) fn is_troubled(&self) -> bool {
         let is_dropped = |last: LastExecution| matches!(last.status, Status::Cancelled | Status::Skipped);

@@ -316,6 +316,31 @@ async fn partial_runs_resolve_an_incident_only_when_all_failed_hosts_have_succee
 }
 
 #[actix_web::test]
+async fn a_failure_stays_listed_while_later_runs_skip_its_host() {
+    let on_demand = json!({ "name": "patch", "trigger": { "type": "manual" } });
+    let (api, task) = fleet_of(on_demand, json!({ "run": "each", "if_offline": "skip" }), program()).await;
+    let channel = json!({ "channel": { "type": "email", "to": "ops@example.com" } });
+    api.send_as_admin(ApiRequest::of(Method::PUT, "/api/notifications/ops").json(&channel)).await.expect(201);
+    api.node.projections.wait_complete().await.expect("a complete history");
+
+    for (is_online, failing, expected) in
+        [(true, "web-2", true), (false, "", true), (true, "", false), (false, "", false)]
+    {
+        api.node.advance(1_000);
+        set_online(&api, &["web-2"], is_online);
+        post(&api, &format!("/api/scheduled-tasks/{task}/run")).await;
+        for host in busy(&api) {
+            if host == failing { fail(&api, host) } else { succeed(&api, host) }
+        }
+        api.node.service.notification_service().observe_now("acme", "ops").await.expect("observed");
+
+        let list = api.get("/api/problems").await.expect(200);
+        let has_failed = list["items"].as_array().into_iter().flatten().any(|it| it["kind"] == "failed");
+        assert_eq!(has_failed, expected, "{list}");
+    }
+}
+
+#[actix_web::test]
 async fn an_approval_names_the_hosts_and_a_hosts_history_is_ordered_by_time() {
     let steps = json!({
         "a": { "action": program() },

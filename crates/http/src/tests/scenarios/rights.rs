@@ -119,9 +119,13 @@ fn the_tasks_that_fail_with_a_disabled_editor_are_listed_until_they_are_saved_ag
     let listed = || admin.get("/api/owners/ann/tasks?edited=true");
     assert_eq!(listed()["items"], json!([{ "id": id, "name": "sends" }]));
     assert!(admin.list("/api/owners/ann/tasks").is_empty());
+    admin.system.block_on(admin.node().projections.wait_complete()).expect("a complete history");
+    let blocked =
+        || Vec::from_iter(admin.list("/api/problems").into_iter().filter(|it| it["kind"] == "blocked"));
+    assert_eq!(blocked()[0]["subject"], "sends");
 
     team.send("PUT", &path, Some(&edited)).expect(200);
-    assert!(items(&listed()).is_empty());
+    assert!(items(&listed()).is_empty() && blocked().is_empty());
 }
 
 #[test]

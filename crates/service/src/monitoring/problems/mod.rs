@@ -8,6 +8,7 @@
 mod candidates;
 mod conditions;
 mod counts;
+mod editors;
 mod expiries;
 mod hosts;
 mod left_out;
@@ -18,6 +19,7 @@ mod suspended_keys;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod unrecovered;
 mod waits;
 
 use std::sync::Arc;
@@ -206,7 +208,7 @@ impl Problem {
 pub struct Problems {
     /// The problems, by kind and then oldest first.
     pub items: Vec<Problem>,
-    /// Frequent tasks that have recovered from a failed or missing occurrence of the last day, with that occurrence.
+    /// Frequent tasks that have succeeded after a failed or missing occurrence of the last day, with that occurrence.
     pub recently_failed: Vec<(TaskId, Entry)>,
     /// Tasks that have succeeded late within the last day, with that occurrence.
     pub recently_late: Vec<(TaskId, Entry)>,
@@ -231,6 +233,7 @@ impl<'a> ProblemService<'a> {
     pub async fn problems(self, caller: &Caller) -> Result<Problems, ServiceError> {
         let mut list = self.list(caller, AlertText::Current).await?;
         self.list_recent_jobs(caller, &mut list).await?;
+        self.list_unrecovered(caller, &mut list).await;
         Ok(list)
     }
 
@@ -242,6 +245,7 @@ impl<'a> ProblemService<'a> {
             // Waits come first, because an occurrence that is missing behind one is only its effect.
             self.list_waits(caller, tenant, &mut list).await;
             self.list_tasks(caller, tenant, health, &mut list).await?;
+            self.list_disabled_editors(caller, tenant, &mut list).await;
         }
         self.onsets.prune(self.now());
         self.list_conditions(caller, text, &mut list).await;
@@ -256,10 +260,14 @@ impl<'a> ProblemService<'a> {
     /// As [`Self::problems`].
     #[boxed('a)]
     pub(crate) async fn problems_of_tenant(self, tenant: &str) -> Result<Problems, ServiceError> {
-        self.problems_to_notify(&notifier(tenant, "problems".into())).await
+        let caller = notifier(tenant, "problems".into());
+        let mut list = self.problems_to_notify(&caller).await?;
+        self.list_unrecovered(&caller, &mut list).await;
+        Ok(list)
     }
 
-    /// The same, as the caller of a notification sees them.
+    /// The same, as the caller of a notification sees them. It lacks the failures that only an open incident remembers, which
+    /// would otherwise keep that incident open after a resolution.
     #[boxed('a)]
     pub(crate) async fn problems_to_notify(self, notifier: &Caller) -> Result<Problems, ServiceError> {
         self.list(notifier, AlertText::Raised).await

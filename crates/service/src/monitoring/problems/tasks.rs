@@ -185,6 +185,10 @@ impl ProblemService<'_> {
     /// Why an active task that the caller has already read cannot run; `None` if it can.
     #[must_use]
     pub fn why_task_cannot_run(self, caller: &Caller, id: TaskId) -> Option<String> {
+        if let Some(editor) = self.disabled_editor(caller, &self.find_task(caller.tenant(), id)?) {
+            return Some(format!("its editor `{editor}` is disabled or revoked"));
+        }
+
         self.deps.replica.read(|state| {
             let task = state.task(state.tenant_number(caller.tenant())?, id)?;
             if task.phase() == Phase::Active && state.security().is_disabled(task.tenant, &task.owner) {

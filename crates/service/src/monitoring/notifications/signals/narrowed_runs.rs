@@ -2,18 +2,23 @@
 //!
 //! An incident names no hosts, so they come from the task's history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use escapement_base::identifier::ExecutionId;
+use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_base::timestamp::Timestamp;
+use escapement_boxed::boxed;
 use escapement_domain::executions::state::Status;
 use escapement_domain::messages::record::Record;
 use escapement_domain::monitoring::incident::{Incident, IncidentKind, Signal, Subject};
 use escapement_domain::starts::counting::RunKind;
 
 use super::Translator;
+use crate::context::caller::Caller;
 use crate::context::read_models::{ExecutionQuery, ExecutionRow};
+use crate::monitoring::notifications::NotificationService;
+use crate::monitoring::notifications::labels::confined_notifier;
 use crate::monitoring::notifications::observation::TEST_RESULTS_TIMEOUT;
+use crate::monitoring::notifications::service::read_rule;
 use crate::runs::executions::causes::lacked_host;
 
 /// The failed runs, and the successful ones, that are compared.
@@ -25,6 +30,47 @@ fn host_of(row: &ExecutionRow) -> Option<&str> {
     row.options().rollout_host.as_deref().or(row.host())
 }
 
+impl<'a> NotificationService<'a> {
+    /// The failure incidents that a partial success has left open, one for each task that the caller may read and that is not
+    /// among the `known` ones.
+    #[boxed('a)]
+    pub(crate) async fn unrecovered_failures(
+        self,
+        caller: &Caller,
+        known: BTreeSet<TaskId>,
+    ) -> Vec<(TaskId, Incident)> {
+        let tenant = caller.tenant();
+        let Some(number) = self.tenant_number(tenant) else { return Vec::new() };
+        let names = self
+            .deps
+            .replica
+            .read(|state| Vec::from_iter(state.notifications().of(number).map(|(name, _)| name.clone())));
+
+        let mut found = BTreeMap::new();
+        for name in names {
+            let Some(tracker) = self.tracker(tenant, &name) else { continue };
+            let Some(stored) = self.stored_notification(tenant, &name) else { continue };
+            let Ok(rule) = read_rule(&stored) else { continue };
+            let notifier = confined_notifier(tenant, &name, &rule.labels);
+            let translator = Translator::new(self, &notifier, &name, &rule, &tracker);
+
+            for (subject, open) in tracker.incidents() {
+                if let Some(task) = subject.task
+                    && subject.kind == IncidentKind::Failure
+                    && !known.contains(&task)
+                    && !found.contains_key(&task)
+                    && tracker.recovery_at(subject).is_none()
+                    && self.reaches_task(caller, task)
+                    && translator.has_partial_success(subject, open).await
+                {
+                    found.insert(task, open.clone());
+                }
+            }
+        }
+        found.into_iter().collect()
+    }
+}
+
 impl Translator<'_> {
     /// Whether a success leaves a part of the problem.
     pub(super) async fn remains_after(&self, subject: &Subject, success: &Record) -> bool {
@@ -34,7 +80,7 @@ impl Translator<'_> {
             || self.is_partial(subject, &run, success.header.at).await
     }
 
-    /// Whether the latest success that counts has left a part of an incident's problem. The list does not know such parts.
+    /// Whether the latest success that counts has left a part of an incident's problem. The state does not know such parts.
     pub(super) async fn has_partial_success(&self, subject: &Subject, open: &Incident) -> bool {
         let query = ExecutionQuery { task: subject.task, ..ExecutionQuery::newest(RUNS_MAX) };
         let executions = self.service.execution_service();
