@@ -42,7 +42,7 @@ def run(binary: str, rows: int, runs: int) -> dict[str, object]:
             ("export", "(select * from sales) to psql.csv", {"query": "select * from sales", "csv": "step.csv"}),
             ("load", "loaded from psql.csv", {"load": "psql.csv", "table": "loaded"}),
         ]:
-            task = {"name": name, "uses": "sql", "with": inputs | {"url": url}}
+            task = {"name": name, "directory": scratch, "uses": "sql", "with": inputs | {"url": url}}
             Path(scratch, "task.json").write_text(json.dumps(task))
             psql_seconds, step_seconds, peaks = [], [], []
             for _ in range(runs):
