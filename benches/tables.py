@@ -148,7 +148,7 @@ def trying(reports: list[Report]) -> str:
 
 def sql(reports: list[Report]) -> str:
     [report] = reports
-    rows = [[work, *(report[work][field] for field in ("step_s", "psql_s", "ratio", "peak_mib"))]
+    rows = [[work, *(str(report[work][field]) for field in ("step_s", "psql_s", "ratio", "peak_mib"))]
             for work in ("export", "load")]
     return table([f"{report['rows']:,} rows", "`sql`, seconds", "psql", "ratio", "peak MiB"], rows)
 
