@@ -52,12 +52,18 @@ impl ClusterState {
         if former.is_some() {
             self.workflows.forget(id);
         }
-        if !awaits_events(&open.definition) {
+
+        // A retry has its run already, with the steps that it keeps. Its plan saves decoding the definition.
+        let resumed = self.workflows.any_run(id);
+        let listens = match resumed {
+            Some(run) => run.plan.steps.iter().any(|planned| planned.step.awaited_event().is_some()),
+            None => awaits_events(&open.definition),
+        };
+        if !listens {
             return;
         }
 
-        // A retry has its run already, with the steps that it keeps.
-        let is_unstarted = !self.workflows.runs.contains_key(&id);
+        let is_unstarted = resumed.is_none();
         if is_unstarted {
             self.workflows.add_run_of(&open);
         }
