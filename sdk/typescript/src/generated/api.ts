@@ -9155,7 +9155,7 @@ export interface components {
             items: components["schemas"]["OpenProblem"][];
             /** @description Pass as `cursor` to get the next page; null on the last page. */
             next_cursor: string | null;
-            /** @description For up to 100 frequent tasks that have recovered, a failed or missing occurrence of the last day, newest first. They are no problems. */
+            /** @description For up to 100 frequent tasks that have succeeded since, a failed or missing occurrence of the last day, newest first. They are no problems. */
             recently_failed: components["schemas"]["LedgerItem"][];
             /** @description For up to 100 tasks, an occurrence that has succeeded late within the last day, newest first. They are no problems. */
             recently_late: components["schemas"]["LedgerItem"][];
