@@ -24,8 +24,10 @@ pub(super) fn check(evidence: &Evidence, _: &TaskHistories) -> Vec<String> {
         let execution = attempt.execution;
         let token = attempt.token;
         if attempt.started > requested_at + LEASE_MS {
+            let late = attempt.started - requested_at;
+            let at = evidence.epoch + attempt.started.cast_signed();
             found.push(format!(
-                "execution {execution} started long after it was cancelled, under token {token}"
+                "execution {execution} started at {at}, {late} ms after it was cancelled, under token {token}"
             ));
         }
         let stopped = ran_until(evidence, attempt);

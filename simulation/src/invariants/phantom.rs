@@ -95,8 +95,9 @@ pub(super) fn check(evidence: &Evidence, histories: &TaskHistories) -> Vec<Strin
             _ => found.push(format!("execution {execution} began under token {token} without a grant")),
         }
         let deleted = tasks.get(&execution).copied().flatten();
-        if deleted.is_some_and(|deleted| attempt.started > deleted + LEASE_MS) {
-            found.push(format!("execution {execution} began long after its task was deleted"));
+        if let Some(deleted) = deleted.filter(|deleted| attempt.started > deleted + LEASE_MS) {
+            let late = attempt.started - deleted;
+            found.push(format!("execution {execution} began {late} ms after its task was deleted"));
         }
     }
     found
