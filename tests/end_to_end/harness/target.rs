@@ -75,6 +75,9 @@ pub(crate) struct Target {
 #[derive(Debug, Default)]
 struct CallLog {
     calls: Vec<Call>,
+    /// The number of calls by path and idempotency key. Searching `calls` would hold the lock for so long that the next
+    /// call on a connection is read, and timed, seconds after it has arrived.
+    counts: BTreeMap<(String, Option<String>), usize>,
     open: BTreeMap<String, InFlightCalls>,
     release: bool,
     statuses: BTreeMap<String, u16>,
@@ -161,10 +164,9 @@ impl Target {
             let key = call.headers.get("idempotency-key").cloned();
             let (index, earlier) = {
                 let mut log = self.lock();
-                let same = |other: &&Call| {
-                    other.path == path && other.headers.get("idempotency-key") == key.as_ref()
-                };
-                let earlier = log.calls.iter().filter(same).count();
+                let count = log.counts.entry((path.clone(), key)).or_default();
+                let earlier = *count;
+                *count += 1;
                 log.calls.push(call);
                 let index = log.calls.len() - 1;
                 let open = log.open.entry(path.clone()).or_default();
