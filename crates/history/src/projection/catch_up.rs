@@ -46,7 +46,7 @@ impl CatchUp {
     /// # Errors
     /// [`Failure::Diverged`] if a record in the log differs from the state's.
     pub(super) fn check(&mut self, seen: u64, log: &EventLog) -> Result<(), Failure> {
-        let Some((_, heads)) = self.unchecked.take_if(|(index, _)| *index <= seen) else { return Ok(()) };
+        let Some((index, heads)) = self.unchecked.take_if(|(index, _)| *index <= seen) else { return Ok(()) };
         for (tenant, head) in heads {
             if log.head(tenant).sequence >= head.sequence {
                 log.compare(tenant, head)?;
@@ -56,6 +56,13 @@ impl CatchUp {
             if gap.target.sequence < head.sequence {
                 gap.target = head;
             }
+        }
+
+        if !self.gaps.is_empty() {
+            tracing::info!(
+                index,
+                "the state was replaced by a snapshot; fetching the earlier events from a peer"
+            );
         }
         Ok(())
     }

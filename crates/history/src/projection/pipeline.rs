@@ -236,15 +236,7 @@ impl Runner {
         }
         self.seen = applied.index;
         self.received += applied.weight();
-        self.catch_up.check(self.seen, &core.log)?;
-        if applied.restored && !self.catch_up.is_complete() {
-            let index = self.seen;
-            tracing::info!(
-                index,
-                "the state was replaced by a snapshot; fetching the earlier events from a peer"
-            );
-        }
-        Ok(())
+        self.catch_up.check(self.seen, &core.log)
     }
 
     /// Returns whether the record is new.
