@@ -24,6 +24,7 @@ use super::World;
 use super::clients::{TENANTS, caller};
 use super::job_client::{CRASHING_JOB, NEW_JOB, SLOW_JOB};
 use super::target::AttemptStart;
+use super::task_names::kind_of;
 use crate::definitions::{Behaviour, QUEUE};
 use crate::evidence::Ended;
 
@@ -128,7 +129,7 @@ struct Lease {
 impl Lease {
     fn of(Job { execution: open, task_name, payload, token, holds, row, .. }: Job) -> Self {
         let (task, execution, scheduled_at, attempt) = (open.task, open.id, open.scheduled_at, open.attempts);
-        let trouble = match task_name.as_deref() {
+        let trouble = match task_name.as_deref().map(kind_of) {
             Some(SLOW_JOB) if open.failures == 0 => Some(Trouble::IgnoresTimeout),
             Some(CRASHING_JOB) if open.losses < 2 => Some(Trouble::Crashes),
             Some(NEW_JOB) if attempt < 3 => Some(Trouble::IsUnknown),
