@@ -80,7 +80,8 @@ impl DateService<'_> {
                 extra.push(row.id);
             }
         }
-        if let Some(latest) = regular.into_iter().max_by_key(|row| row.fired_at) {
+        // Runs that one log entry has started have the same time.
+        if let Some(latest) = regular.into_iter().max_by_key(|row| (row.fired_at, row.number)) {
             return Ok(Some(latest));
         }
 
