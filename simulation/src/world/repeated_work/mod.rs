@@ -140,7 +140,11 @@ impl Operator {
             }
             27 => {
                 let past = now.minus(Span::seconds(2)).0;
-                (tasks.monitor, OrderKind::Resolve(Timestamp(past - past % MONITOR_PERIOD_MS)))
+                let at = Timestamp(past - past % MONITOR_PERIOD_MS);
+                if !is_created_before(self.world.ledger.borrow().records(), tasks.monitor, at) {
+                    return None;
+                }
+                (tasks.monitor, OrderKind::Resolve(at))
             }
             28 => (tasks.monitor, OrderKind::Ping { has_failed: rng.per_mille(400) }),
             29 => (tasks.returns, OrderKind::ChangeDayStart(rng.pick(&[0, LATE_DAY_START]))),
