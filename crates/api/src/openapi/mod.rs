@@ -84,7 +84,7 @@ impl Modify for Token {
 }
 
 /// Adds the problem response to every operation. A handler lists an error status only if it has something to
-/// add, and never its content.
+/// add, and its content only if that can be something else than a problem.
 struct Problems;
 
 impl Modify for Problems {

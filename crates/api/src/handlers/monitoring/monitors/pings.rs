@@ -127,8 +127,8 @@ async fn respond(call: &Call, payload: Payload) -> HandlerResult {
     ),
     responses(
         (status = 200, description = "The ping was recorded", body = String),
-        (status = 400, description = "Invalid exit code, slug or `rid`"),
-        (status = 404, description = "Unknown key, slug or signal"),
+        (status = 400, description = "Invalid exit code, slug or `rid`", body = String),
+        (status = 404, description = "Unknown key, slug or signal", body = String),
     )
 )]
 pub(crate) async fn ping(report: Report, payload: Payload) -> HandlerResult {
@@ -144,8 +144,8 @@ pub(crate) async fn ping(report: Report, payload: Payload) -> HandlerResult {
     ),
     responses(
         (status = 200, description = "The ping was recorded", body = String),
-        (status = 400, description = "Invalid exit code, slug or `rid`"),
-        (status = 404, description = "Unknown key, slug or signal"),
+        (status = 400, description = "Invalid exit code, slug or `rid`", body = String),
+        (status = 404, description = "Unknown key, slug or signal", body = String),
     )
 )]
 pub(crate) async fn ping_by_reading(report: Report, payload: Payload) -> HandlerResult {
@@ -165,9 +165,9 @@ pub(crate) async fn ping_by_reading(report: Report, payload: Payload) -> Handler
     responses(
         (status = 200, description = "The ping was recorded", body = String),
         (status = 201, description = "The monitor was created, and the ping was recorded", body = String),
-        (status = 400, description = "Invalid exit code, slug or `rid`"),
-        (status = 404, description = "Unknown key, slug or signal"),
-        (status = 409, description = "The slug is ambiguous"),
+        (status = 400, description = "Invalid exit code, slug or `rid`", body = String),
+        (status = 404, description = "Unknown key, slug or signal", body = String),
+        (status = 409, description = "The slug is ambiguous", body = String),
     )
 )]
 pub(crate) async fn signal(report: Report, payload: Payload) -> HandlerResult {
@@ -186,9 +186,9 @@ pub(crate) async fn signal(report: Report, payload: Payload) -> HandlerResult {
     responses(
         (status = 200, description = "The ping was recorded", body = String),
         (status = 201, description = "The monitor was created, and the ping was recorded", body = String),
-        (status = 400, description = "Invalid exit code, slug or `rid`"),
-        (status = 404, description = "Unknown key, slug or signal"),
-        (status = 409, description = "The slug is ambiguous"),
+        (status = 400, description = "Invalid exit code, slug or `rid`", body = String),
+        (status = 404, description = "Unknown key, slug or signal", body = String),
+        (status = 409, description = "The slug is ambiguous", body = String),
     )
 )]
 pub(crate) async fn signal_by_reading(report: Report, payload: Payload) -> HandlerResult {
@@ -208,9 +208,9 @@ pub(crate) async fn signal_by_reading(report: Report, payload: Payload) -> Handl
     responses(
         (status = 200, description = "The ping was recorded", body = String),
         (status = 201, description = "The monitor was created, and the ping was recorded", body = String),
-        (status = 400, description = "Invalid exit code, slug or `rid`"),
-        (status = 404, description = "Unknown key, slug or signal"),
-        (status = 409, description = "The slug is ambiguous"),
+        (status = 400, description = "Invalid exit code, slug or `rid`", body = String),
+        (status = 404, description = "Unknown key, slug or signal", body = String),
+        (status = 409, description = "The slug is ambiguous", body = String),
     )
 )]
 pub(crate) async fn slug_signal(report: Report, payload: Payload) -> HandlerResult {
@@ -230,9 +230,9 @@ pub(crate) async fn slug_signal(report: Report, payload: Payload) -> HandlerResu
     responses(
         (status = 200, description = "The ping was recorded", body = String),
         (status = 201, description = "The monitor was created, and the ping was recorded", body = String),
-        (status = 400, description = "Invalid exit code, slug or `rid`"),
-        (status = 404, description = "Unknown key, slug or signal"),
-        (status = 409, description = "The slug is ambiguous"),
+        (status = 400, description = "Invalid exit code, slug or `rid`", body = String),
+        (status = 404, description = "Unknown key, slug or signal", body = String),
+        (status = 409, description = "The slug is ambiguous", body = String),
     )
 )]
 pub(crate) async fn slug_signal_by_reading(report: Report, payload: Payload) -> HandlerResult {
