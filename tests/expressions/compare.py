@@ -113,7 +113,7 @@ def compare(api: Any, name: str, rng: random.Random, counts: collections.Counter
     for index, text in enumerate(texts):
         for holds, expression in [(True, text), (False, f"!({text})")]:
             trigger = {"type": "event", "name": name, "filter": expression}
-            task = {"name": name, "trigger": trigger, "action": released.NOOP, "overlap": "allow"}
+            task = {"name": f"{name}-{index}-{holds}", "trigger": trigger, "action": released.NOOP, "overlap": "allow"}
             listeners[api.ask("POST", "/api/scheduled-tasks/", task)["id"]] = (index, holds)
 
     for _ in range(EVENTS):

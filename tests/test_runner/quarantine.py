@@ -49,7 +49,7 @@ SUITES = [
     Suite("pytest", "pytest --junitxml=report.xml", "report.xml", "-x", 1, 1, project="django"),
     Suite("jest", "jest --runInBand --reporters=jest-junit", "junit.xml", "--bail", 3, 1),
     Suite("mocha", reports.MOCHA, "report.xml", "--bail", 2, 1),
-    Suite("mocha", "mocha --reporter mocha-junit-reporter", "test-results.xml", "--bail", 2, 1),
+    Suite("mocha", reports.MOCHA_JUNIT, "test-results.xml", "--bail", 2, 1),
     Suite("playwright", "playwright test", "report.xml", "-x", 1, 3),
     Suite("maven", MAVEN, "target/surefire-reports/TEST-*.xml", "-Dsurefire.skipAfterFailureCount=1", 1, 1),
     # The parent of a failed subtest fails too.

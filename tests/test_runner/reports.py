@@ -55,7 +55,9 @@ SHOP, CART, STOCK = "tests.test_shop", "com.example.CartTest", "com.example.Stoc
 NODE = "node --test --test-reporter=junit --test-reporter-destination=report.xml"
 RUN_TESTS = f"python {HERE.parents[1]}/packaging/test-runner/run_tests.py"
 RAMP, AFTER = '"before each" hook: ramp for "docks"', '"after all" hook for "stops"'
-MOCHA = "mocha --reporter xunit --reporter-option output=report.xml"
+MOCHA = "node ../node_modules/mocha-12/bin/mocha.js --reporter xunit --reporter-option output=report.xml"
+# This reporter does not load in Mocha 12.
+MOCHA_JUNIT = "node ../node_modules/mocha/bin/mocha.js --reporter mocha-junit-reporter"
 XMLRUNNER = "python -m xmlrunner discover --output-file report.xml"
 UNITTEST_CASES = {
     "passed": ["test_port.Crane::test_lifts", "test_port.Gate::test_lanes", "test_tug.Tug::test_pulls"],
@@ -90,7 +92,7 @@ RUNS = [
     Run(
         # The exit code is hidden, so that the report alone must fail the attempt. A suite's `tests` counts its
         # children, and a nested suite is one of them.
-        "node", "node", f"sh -c '{NODE} cart.test.mjs stock.test.mjs; true'", "report.xml",
+        "node", "node", f"sh -c '{NODE} cart.test.mjs stock.test.mjs || true'", "report.xml",
         cases={
             "passed": ["cart > twice (2)", "cart > empty > adds", "cart > empty > removes", "stock > adds",
                        "pays by card", "pays by <cash> & ü", "parent > child", "loads (2)"],
@@ -124,7 +126,7 @@ RUNS = [
         attempts=2, is_miscounted=True,
     ),
     Run(
-        "mocha-junit", "mocha", "mocha --reporter mocha-junit-reporter", "test-results.xml",
+        "mocha-junit", "mocha", MOCHA_JUNIT, "test-results.xml",
         cases={"passed": ["ferry > docks::ferry docks", "ferry > sails::ferry sails", "bus > stops::bus stops"],
                "flaky": [f"ferry > {RAMP}::ferry {RAMP}", f"bus > {AFTER}::bus {AFTER}"]},
         attempts=2, is_miscounted=True,
