@@ -94,12 +94,12 @@ RUNS = [
         # children, and a nested suite is one of them.
         "node", "node", f"sh -c '{NODE} cart.test.mjs stock.test.mjs || true'", "report.xml",
         cases={
-            "passed": ["cart > twice (2)", "cart > empty > adds", "cart > empty > removes", "stock > adds",
-                       "pays by card", "pays by <cash> & ü", "parent > child", "loads (2)"],
-            "failed": ["cart > adds", "cart > twice", "loads"],
-            "skipped": ["cart > skipped"],
+            "passed": ["cart::twice (2)", "empty > cart.empty::adds", "empty > cart.empty::removes", "stock::adds",
+                       "pays by card", "pays by <cash> & ü", "parent::child", "loads (2)"],
+            "failed": ["cart::adds", "cart::twice", "loads"],
+            "skipped": ["cart::skipped"],
         },
-        ids={"pays by <cash> & ü": "pays by <cash> & ü", "cart > empty > adds": "cart > empty > adds"},
+        ids={"pays by <cash> & ü": "pays by <cash> & ü", "empty > cart.empty::adds": "empty > cart.empty::adds"},
     ),
     Run(
         "node-todo", "node", f"{NODE} todo.test.mjs", "report.xml",
