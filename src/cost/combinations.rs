@@ -1,5 +1,7 @@
 //! Generated combinations of features, each at its limit: no request and no log entry may cost their product.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use escapement_actors::local_replica::LocalReplica;
 use escapement_base::codec::{Since, VERSION};
@@ -54,8 +56,8 @@ struct Combination {
 }
 
 impl Combination {
-    /// Every cause meets every kind of items. The sizes are random, and differ from round to round.
-    fn generate(generator: &mut Generator, round: usize) -> String {
+    /// In each twelve, every cause meets every kind of items. The sizes are random.
+    fn generate(generator: &mut Generator, numbers: Range<usize>) -> String {
         let causes = [Cause::Event, Cause::Hook, Cause::Timers, Cause::Manual];
         let combination = |number: usize| {
             let items = [Items::One, Items::Matrix, Items::Hosts][number % 3];
@@ -69,7 +71,7 @@ impl Combination {
                 items,
             }
         };
-        json!((0..round * 12).map(combination).collect::<Vec<_>>()[(round - 1) * 12..]).to_string()
+        json!((0..numbers.end).map(combination).collect::<Vec<_>>()[numbers]).to_string()
     }
 
     fn document(self) -> String {
@@ -255,30 +257,41 @@ fn run_all(input: &str) {
         .for_each(Combination::run);
 }
 
-/// Each round has its own process: on a slow host, two reach the processor time at which a case is killed.
-fn check_round(round: usize) {
+/// A process runs six combinations: on a slow host, twelve reach the processor time at which a case is killed.
+fn check_six(first: usize) {
     check(
         Budget { million_instructions: None, mebibytes: 128 },
-        |generator| Combination::generate(generator, round),
+        |generator| Combination::generate(generator, first..first + 6),
         run_all,
     );
 }
 
 #[test]
 fn combined_features_take_bounded_memory_and_leave_other_tenants_their_turn() {
-    check_round(1);
+    check_six(0);
+}
+
+#[test]
+fn the_other_combinations_of_features_do_so_too() {
+    check_six(6);
 }
 
 #[test]
 #[ignore = "long"]
 fn combined_features_of_other_sizes_do_so_too() {
-    check_round(2);
+    check_six(12);
+}
+
+#[test]
+#[ignore = "long"]
+fn the_other_combinations_of_other_sizes_do_so_too() {
+    check_six(18);
 }
 
 #[test]
 #[ignore = "long"]
 fn each_request_and_entry_of_combined_features_takes_bounded_instructions() {
-    check_steps(Budget::new(700, 128), |generator| Combination::generate(generator, 1), run_all);
+    check_steps(Budget::new(700, 128), |generator| Combination::generate(generator, 0..12), run_all);
 }
 
 /// Each of these entries writes 30 MB of records, as it did in that release. The state must not keep them.
