@@ -64,11 +64,20 @@ impl StablePath {
 
         // Removed workspaces and killed guardians leave their links behind.
         for entry in fs::read_dir(links).into_iter().flatten().flatten() {
-            if is_stale(&entry.path()) {
+            if this.may_remove(&entry.path()) {
                 let _ = fs::remove_file(entry.path());
             }
         }
         Some(this)
+    }
+
+    /// Whether another link's directory was removed. That of an agent in another mount namespace may be merely invisible here, so
+    /// a link must also be old, unless its directory was beside this one's.
+    fn may_remove(&self, link: &Path) -> bool {
+        let is_own = || fs::read_link(link).is_ok_and(|target| target.parent() == self.target.parent());
+        let age = || link.symlink_metadata().ok()?.modified().ok()?.elapsed().ok();
+        matches!(link.try_exists(), Ok(false))
+            && (is_own() || age().is_some_and(|age| age > FOREIGN_LINK_AGE_MAX))
     }
 
     pub(super) fn remove(&self) {
@@ -101,15 +110,6 @@ impl StablePath {
             stable: self.clone(),
         })
     }
-}
-
-/// Whether a link's directory was removed. An agent in another mount namespace has links whose data directory is
-/// merely invisible here, so such a link must also be old.
-fn is_stale(link: &Path) -> bool {
-    let is_visible = || fs::read_link(link).is_ok_and(|target| target.parent().is_some_and(Path::exists));
-    let age = || link.symlink_metadata().ok()?.modified().ok()?.elapsed().ok();
-    matches!(link.try_exists(), Ok(false))
-        && (is_visible() || age().is_some_and(|age| age > FOREIGN_LINK_AGE_MAX))
 }
 
 /// Creates a directory unless it exists, and fails if another user has taken its name.
@@ -185,8 +185,10 @@ mod tests {
         assert!(stable.path.is_dir());
 
         fs::remove_dir_all(new).unwrap();
-        symlink(root.path().join("other-namespace/work/run"), links.join("foreign")).unwrap();
-        StablePath::create(root.path(), "other", &old).unwrap();
+        // In another namespace, a file system is mounted on this directory.
+        fs::create_dir(root.path().join("mount-point")).unwrap();
+        symlink(root.path().join("mount-point/run"), links.join("foreign")).unwrap();
+        StablePath::create(root.path(), "other", &old.join("files")).unwrap();
         assert!(!stable.link.is_symlink() && links.join("foreign").is_symlink());
 
         fs::remove_dir_all(links).and_then(|()| symlink(root.path(), links)).unwrap();
