@@ -58,6 +58,26 @@ fn a_newly_failing_case_is_notified_during_an_incident_and_a_retry_keeps_the_fir
 
 #[test]
 #[cfg_attr(not(feature = "slow"), ignore = "slow")]
+fn a_success_without_the_failed_case_leaves_the_problem_although_nothing_is_notified() {
+    let development = Development::start();
+    let api = development.api();
+    let id = api.create_id(&queued("nightly", "suites"));
+    let problems = || items(&api.get("/api/problems")).to_vec();
+
+    run_nights(&api, &id, &["", "", "a"]);
+    let short = run(&api, &id);
+    let one_case = "<testsuite><testcase classname='shop' name='b'/></testsuite>";
+    deliver(&api, &leased(&api), &[("junit", "r.xml", one_case)]).expect(200);
+    await_status(&api, &short, "succeeded");
+    let problem = eventually("the failure is listed", || problems().first().cloned());
+    assert!(text(&problem, "cause").contains("has not done the work that failed"), "{problem}");
+
+    run_nights(&api, &id, &[""]);
+    until("the failure has ended", || problems().is_empty());
+}
+
+#[test]
+#[cfg_attr(not(feature = "slow"), ignore = "slow")]
 fn the_end_of_a_quarantine_is_suggested_after_ten_passes() {
     let development = Development::start();
     let api = development.api();

@@ -262,6 +262,7 @@ impl<'a> ProblemService<'a> {
     pub(crate) async fn problems_of_tenant(self, tenant: &str) -> Result<Problems, ServiceError> {
         let caller = notifier(tenant, "problems".into());
         let mut list = self.problems_to_notify(&caller).await?;
+        self.list_recent_jobs(&caller, &mut list).await?;
         self.list_unrecovered(&caller, &mut list).await;
         Ok(list)
     }

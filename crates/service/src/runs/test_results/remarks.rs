@@ -150,10 +150,14 @@ pub(super) fn annotate(runs: &mut [(TestRun, Option<usize>)], history: &History,
             }
         }
         sizes.sort_unstable();
-        let is_far_more = |usual: &usize| ran(record) * 100 < usual * USUAL_CASES_PERCENT_MIN;
+        let is_far_more = |usual: &usize| is_far_fewer(ran(record), *usual);
         run.usual_cases =
             sizes.get(sizes.len() / 2).copied().filter(|it| run.status.is_final() && is_far_more(it));
     }
+}
+
+pub(super) fn is_far_fewer(cases: usize, usual: usize) -> bool {
+    cases * 100 < usual * USUAL_CASES_PERCENT_MIN
 }
 
 impl Window {

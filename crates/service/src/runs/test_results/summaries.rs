@@ -8,7 +8,7 @@ use escapement_base::timestamp::Timestamp;
 use escapement_boxed::boxed;
 use escapement_executor::junit::{CaseCounts, CaseStatus};
 
-use super::remarks::{NAMED_CASES_MAX, listed, up_to};
+use super::remarks::{NAMED_CASES_MAX, is_far_fewer, listed, up_to};
 use super::service::{EXECUTIONS_DEFAULT, EXECUTIONS_MAX};
 use super::trend::{CaseGroup, CaseTrend, TestRun, Window};
 use super::{FlakyCases, TestResultService};
@@ -260,27 +260,34 @@ fn has_failed_last_run(case: &CaseTrend, runs: &[TestRun]) -> bool {
     })
 }
 
-/// Whether no case ran, unlike in an earlier run, or far fewer ran and one of the last failed run is not among them.
+/// Whether no case ran after a failure, or far fewer ran and a case that has not passed since it failed is not among them.
 fn is_inconclusive(window: &Window, position: usize) -> bool {
     let (run, Some(record)) = &window.runs[position] else { return false };
-    let mut earlier = window.runs[..position].iter();
-    let has_run = |run: &TestRun| run.counts.is_some_and(|it| it.passed + it.failed > 0);
+    let earlier = &window.runs[..position];
+    let size = |run: &TestRun| run.counts.map_or(0, |it| it.passed + it.failed);
     if run.is_incomplete {
         return false;
     }
-    if !has_run(run) {
-        return earlier.any(|(run, _)| has_run(run));
+    if size(run) == 0 {
+        let previous = earlier.iter().rposition(|(run, _)| run.status.is_failure() || size(run) > 0);
+        let is_open = |it: usize| earlier[it].0.status.is_failure() || is_inconclusive(window, it);
+        return previous.is_some_and(is_open) && earlier.iter().any(|(run, _)| size(run) > 0);
     }
 
-    let Some((failed_run, Some(failed))) = earlier.rfind(|(run, _)| run.status.is_failure()) else {
-        return false;
-    };
-    run.usual_cases.is_some()
-        && window.history.cases.iter().any(|case| {
-            case.fails_in(*failed)
-                && !failed_run.has_quarantined(&case.full_name)
-                && case.outcome(*record).is_none_or(|it| it.status == CaseStatus::Skipped)
-        })
+    window.history.cases.iter().filter(|case| case.has_ever_failed()).any(|case| {
+        let has_run = |record: usize| case.outcome(record).is_some_and(|it| it.status != CaseStatus::Skipped);
+        let Some((last, Some(last_record))) = earlier.iter().rfind(|(_, it)| it.is_some_and(has_run)) else {
+            return false;
+        };
+        // Short runs soon become the usual ones, so the size at the failure counts too.
+        let is_short =
+            run.usual_cases.is_some() || is_far_fewer(size(run), last.usual_cases.unwrap_or(size(last)));
+        is_short
+            && !has_run(*record)
+            && last.status.is_failure()
+            && case.fails_in(*last_record)
+            && !last.has_quarantined(&case.full_name)
+    })
 }
 
 /// Whether a case fails in a run's latest round, and did not in the round before.

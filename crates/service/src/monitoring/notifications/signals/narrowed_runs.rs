@@ -3,6 +3,7 @@
 //! An incident names no hosts, so they come from the task's history.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use escapement_base::identifier::{ExecutionId, TaskId};
 use escapement_base::timestamp::Timestamp;
@@ -14,6 +15,7 @@ use escapement_domain::starts::counting::RunKind;
 
 use super::Translator;
 use crate::context::caller::Caller;
+use crate::context::error::ServiceError;
 use crate::context::read_models::{ExecutionQuery, ExecutionRow};
 use crate::monitoring::notifications::NotificationService;
 use crate::monitoring::notifications::labels::confined_notifier;
@@ -69,6 +71,28 @@ impl<'a> NotificationService<'a> {
         }
         found.into_iter().collect()
     }
+
+    /// The latest success that says something about its task's health.
+    #[boxed('a)]
+    pub(crate) async fn latest_success(
+        self,
+        caller: &Caller,
+        task: Option<TaskId>,
+    ) -> Result<Option<Arc<ExecutionRow>>, ServiceError> {
+        let query = ExecutionQuery { task, ..ExecutionQuery::newest(RUNS_MAX) };
+        let successes =
+            self.execution_service().executions_by_status(caller, &query, &[Status::Succeeded]).await?;
+        let counted = successes.items.into_iter().filter(|run| !self.task_service().ignores_run(run));
+        Ok(counted.max_by_key(|run| run.finished_at))
+    }
+
+    /// Whether a run may have succeeded by leaving out test cases.
+    #[boxed('a)]
+    pub(crate) async fn has_too_few_cases(self, caller: &Caller, run: &ExecutionRow) -> bool {
+        let tests = self.test_result_service();
+        tests.may_have_results(caller, run)
+            && tests.news(caller, run, TEST_RESULTS_TIMEOUT).await.is_some_and(|it| it.is_inconclusive)
+    }
 }
 
 impl Translator<'_> {
@@ -82,19 +106,12 @@ impl Translator<'_> {
 
     /// Whether the latest success that counts has left a part of an incident's problem. The state does not know such parts.
     pub(super) async fn has_partial_success(&self, subject: &Subject, open: &Incident) -> bool {
-        let query = ExecutionQuery { task: subject.task, ..ExecutionQuery::newest(RUNS_MAX) };
-        let executions = self.service.execution_service();
-        let Ok(successes) = executions.executions_by_status(self.caller, &query, &[Status::Succeeded]).await
-        else {
-            return true;
-        };
-
-        let counted = successes.items.iter().filter(|run| !self.service.task_service().ignores_run(run));
-        match counted.max_by_key(|run| run.finished_at) {
-            Some(run) if run.finished_at >= Some(open.detail.at) => {
-                self.is_partial(subject, run, self.service.now()).await
+        match self.service.latest_success(self.caller, subject.task).await {
+            Ok(Some(run)) if run.finished_at >= Some(open.detail.at) => {
+                self.is_partial(subject, &run, self.service.now()).await
             }
-            _ => false,
+            Ok(_) => false,
+            Err(_) => true,
         }
     }
 
@@ -107,11 +124,7 @@ impl Translator<'_> {
             return false;
         }
 
-        let tests = self.service.test_result_service();
-        if subject.kind == IncidentKind::Failure
-            && tests.may_have_results(self.caller, run)
-            && tests.news(self.caller, run, TEST_RESULTS_TIMEOUT).await.is_some_and(|it| it.is_inconclusive)
-        {
+        if subject.kind == IncidentKind::Failure && self.service.has_too_few_cases(self.caller, run).await {
             return true;
         }
         if run.options().hosts.is_some() {

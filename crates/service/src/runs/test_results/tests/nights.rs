@@ -210,10 +210,25 @@ fn a_failure_is_news_after_a_quarantine_or_a_cancelled_run() {
 
 #[test]
 fn a_run_that_leaves_out_the_suite_shows_no_recovery() {
-    for (nights, expected) in
-        [("Ab _", true), ("Abc b", true), ("Abc a", false), ("Abcde bcde", false), ("_ _", false)]
-    {
-        assert_eq!(latest_news(&plain(nights)).is_inconclusive, expected, "{nights}");
+    for (nights, expected) in [
+        ("Ab _", true),
+        ("Abc b", true),
+        ("Abc a", false),
+        ("Abcde bcde", false),
+        ("_ _", false),
+        ("Abc b b b b b b", true),
+        ("Abc B b", true),
+        ("Abc abc b", false),
+        ("Ab ab _", false),
+        ("Ab _ _", true),
+    ] {
+        let mut window = plain(nights);
+        for (run, _) in &mut window.runs {
+            if run.counts.is_some_and(|it| it.failed == 0) {
+                run.status = Status::Succeeded;
+            }
+        }
+        assert_eq!(latest_news(&window).is_inconclusive, expected, "{nights}");
     }
 }
 
